@@ -1,12 +1,13 @@
 //! Container Device Interface (CDI): resolves device IDs to container edits using the local spec files.
 
-use crate::DeviceError;
 use crate::device_node::{DeviceNode, NodeSpec};
 use crate::device_plugin::Injection;
+use crate::{DeviceError, EditError, UnreadableSpec};
 use raftsman_runtime::interface::{BlockDevice, ContainerSpec, Hook, HookStage, Mount, MountPropagation, MountSource};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use std::collections::BTreeSet;
+use std::error::Error;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -114,9 +115,9 @@ pub(crate) fn resolve(
 
 /// Specs are reread on every call because drivers write them while preparing a claim.
 fn add_cdi_devices(directories: &[PathBuf], ids: &[String], mut edits: Edits) -> Result<Edits, DeviceError> {
-    let mut read_errors = Vec::new();
+    let mut unreadable = Vec::new();
     let specs: Vec<Vec<(PathBuf, Spec)>> =
-        directories.iter().rev().map(|dir| read_specs(dir, &mut read_errors)).collect();
+        directories.iter().rev().map(|dir| read_specs(dir, &mut unreadable)).collect();
 
     let mut used = BTreeSet::new();
     for id in ids {
@@ -129,39 +130,47 @@ fn add_cdi_devices(directories: &[PathBuf], ids: &[String], mut edits: Edits) ->
         });
         let matches: Vec<_> = matches_by_dir.find(|matches: &Vec<_>| !matches.is_empty()).unwrap_or_default();
 
-        let failed = |reason: String| Err(DeviceError(format!("CDI device injection failed: {reason}")));
         let (path, spec, device) = match matches[..] {
             [first] => first,
-            [] => return failed(format!("unresolvable CDI devices {id}{}", read_errors.concat())),
-            [(first, ..), (other, ..), ..] => {
-                return failed(format!("device {id} is defined in both {} and {}", first.display(), other.display()));
+            [] => return Err(EditError::UnknownDevice { id: id.clone(), unreadable }.into()),
+            [(first, ..), (second, ..), ..] => {
+                return Err(EditError::AmbiguousDevice {
+                    id: id.clone(),
+                    first: first.clone(),
+                    second: second.clone(),
+                }
+                .into());
             }
         };
 
         let common = spec.container_edits.iter().filter(|_| used.insert(path));
         for spec_edits in common.chain(&device.container_edits) {
-            edits
-                .add(spec_edits)
-                .map_err(|error| DeviceError(format!("CDI device {id} of {}: {error}", path.display())))?;
+            edits.add(spec_edits).map_err(|error| DeviceError::CdiDevice {
+                id: id.clone(),
+                spec: path.clone(),
+                source: Box::new(error),
+            })?;
         }
     }
 
     Ok(edits)
 }
 
-/// Reads the specs in `dir`. Errors are collected in `read_errors` and reported only if a device cannot be resolved.
-fn read_specs(dir: &Path, read_errors: &mut Vec<String>) -> Vec<(PathBuf, Spec)> {
+type Parser = fn(&[u8]) -> Result<Spec, Box<dyn Error + Send + Sync>>;
+
+/// Reads the specs in `dir`. Errors are collected in `unreadable` and reported only if a device cannot be resolved.
+fn read_specs(dir: &Path, unreadable: &mut Vec<UnreadableSpec>) -> Vec<(PathBuf, Spec)> {
     let mut specs = Vec::new();
     for path in fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path()) {
-        let parse: fn(&[u8]) -> Result<Spec, String> = match path.extension().and_then(|end| end.to_str()) {
-            Some("json") => |text| serde_json::from_slice(text).map_err(|error| error.to_string()),
-            Some("yaml") => |text| serde_yaml::from_slice(text).map_err(|error| error.to_string()),
+        let parse: Parser = match path.extension().and_then(|end| end.to_str()) {
+            Some("json") => |text| Ok(serde_json::from_slice(text)?),
+            Some("yaml") => |text| Ok(serde_yaml::from_slice(text)?),
             _ => continue,
         };
 
-        match fs::read(&path).map_err(|error| error.to_string()).and_then(|text| parse(&text)) {
+        match fs::read(&path).map_err(Into::into).and_then(|text| parse(&text)) {
             Ok(spec) => specs.push((path, spec)),
-            Err(error) => read_errors.push(format!("; {} cannot be read: {error}", path.display())),
+            Err(source) => unreadable.push(UnreadableSpec { path, source }),
         }
     }
 
@@ -172,7 +181,7 @@ impl Edits {
     fn add(&mut self, spec_edits: &SpecEdits) -> Result<(), DeviceError> {
         for variable in spec_edits.env.iter().flatten() {
             let (name, value) =
-                variable.split_once('=').ok_or_else(|| DeviceError(format!("env {variable:?} is not NAME=VALUE")))?;
+                variable.split_once('=').ok_or_else(|| EditError::InvalidVariable { variable: variable.clone() })?;
             self.env.push((name.to_owned(), value.to_owned()));
         }
 
@@ -200,11 +209,11 @@ impl Edits {
                 self.skipped.insert(if name == "poststop" { "poststop hooks" } else { "startContainer hooks" });
                 return Ok(());
             }
-            other => return Err(DeviceError(format!("hookName {other:?} is not an OCI hook"))),
+            other => return Err(EditError::UnknownHook { name: other.to_owned() }.into()),
         };
 
         if !hook.path.is_absolute() {
-            return Err(DeviceError::io(&hook.path, "hook path must be absolute"));
+            return Err(EditError::RelativeHookPath { path: hook.path.clone() }.into());
         }
         // libcontainer's error for a missing hook does not name it.
         fs::metadata(&hook.path).map_err(|error| DeviceError::io(&hook.path, error))?;
@@ -231,14 +240,14 @@ impl Edits {
         let source = match mount.r#type.as_deref().unwrap_or("") {
             "" | "bind" | "none" => MountSource::Bind(mount.host_path.clone()),
             "tmpfs" => MountSource::Tmpfs(None),
-            other => return Err(DeviceError(format!("mounts of type {other:?} are not supported by this node"))),
+            other => return Err(EditError::UnsupportedMount { kind: other.to_owned() }.into()),
         };
         self.mount(source, &mount.container_path, mount.options.as_deref().unwrap_or_default())
     }
 
     fn mount(&mut self, source: MountSource, target: &Path, options: &[String]) -> Result<(), DeviceError> {
         if !target.is_absolute() {
-            return Err(DeviceError::io(target, "container path must be absolute"));
+            return Err(EditError::RelativeContainerPath { path: target.to_owned() }.into());
         }
 
         let has = |names: &[&str]| options.iter().any(|option| names.contains(&option.as_str()));
@@ -263,7 +272,7 @@ impl Edits {
     pub fn apply(mut self, spec: &mut ContainerSpec, pod_dir: &Path) -> Result<(), DeviceError> {
         for (index, node) in std::mem::take(&mut self.nodes).into_iter().enumerate() {
             let source = node.create(pod_dir, &format!("{}.{index}", spec.name));
-            let source = source.map_err(|error| DeviceError::io(&node.path, format!("cannot create it: {error}")))?;
+            let source = source.map_err(|error| EditError::CreateNode { path: node.path.clone(), source: error })?;
             self.mount(MountSource::Bind(source), &node.path, &[])?;
         }
 

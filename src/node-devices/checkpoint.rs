@@ -107,13 +107,13 @@ impl CheckpointStore {
 
         let path = self.dir.join(format!("{pod}.json"));
         let checkpoint = Checkpoint { boot: self.boot.clone(), claims };
-        let json = serde_json::to_vec(&checkpoint).map_err(|error| DeviceError::io(&path, error))?;
+        let json = serde_json::to_vec(&checkpoint).map_err(|error| DeviceError::io(&path, error.into()))?;
         let json = (!checkpoint.claims.is_empty()).then_some(json);
 
         let to = path.clone();
         let written = try_catch_blocking(move || write_or_remove(&to, json.as_deref()))
             .await
-            .map_err(|panic| DeviceError::io(&path, panic))?;
+            .map_err(|source| DeviceError::CheckpointPanicked { path: path.clone(), source })?;
         written.map_err(|error| DeviceError::io(&path, error))?;
 
         match checkpoint.claims.is_empty() {

@@ -1,6 +1,6 @@
 //! Resolves a pod's ResourceClaims to drivers, devices and CDI IDs. No I/O.
 
-use crate::DeviceError;
+use crate::{ClaimError, DeviceError};
 use k8s_openapi::api::core::v1::{Container, Pod};
 use k8s_openapi::api::resource::v1::ResourceClaim;
 use raftsman_api::devices;
@@ -55,16 +55,20 @@ impl Claim {
         let mut claims: Vec<Self> = Vec::new();
         for (entry, source) in devices::pod_claims(pod) {
             let name = source.claim();
-            let name = name
-                .ok_or_else(|| DeviceError(format!("pod \"{namespace}/{pod_name}\": ResourceClaim not created yet")))?;
+            let name =
+                name.ok_or_else(|| ClaimError::NotCreated { namespace: namespace.clone(), pod: pod_name.to_owned() })?;
             let claim = cache.device_claim(&namespace, name);
-            let claim = claim.ok_or_else(|| DeviceError(format!("fetch ResourceClaim {name}: not found")))?;
+            let claim = claim.ok_or_else(|| ClaimError::NotFound { claim: name.to_owned() })?;
 
             if !devices::is_reserved_for(claim, &uid) {
                 let claim_uid = text(&claim.metadata.uid);
-                return Err(DeviceError(format!(
-                    "pod {pod_name} ({uid}) is not allowed to use ResourceClaim {name} ({claim_uid})"
-                )));
+                return Err(ClaimError::NotReserved {
+                    pod: pod_name.to_owned(),
+                    pod_uid: uid,
+                    claim: name.to_owned(),
+                    claim_uid,
+                }
+                .into());
             }
 
             match claims.iter_mut().find(|existing| existing.name == name) {

@@ -1,6 +1,6 @@
 //! The device nodes of a container. Each is a copy, so that a container's `chmod` or `chown` changes nothing on the host.
 
-use crate::DeviceError;
+use crate::{DeviceError, EditError};
 use nix::mount::{MsFlags, mount};
 use nix::sys::stat::{Mode, SFlag, major, makedev, minor, mknod};
 use raftsman_node_host::pod_volume_dir;
@@ -55,15 +55,19 @@ impl NodeSpec {
     /// `None` for a FIFO. Numbers in the spec take precedence, because the host may have another device at that path. Blocks.
     pub fn resolve(&self) -> Result<Option<DeviceNode>, DeviceError> {
         let source = self.source();
-        let on_host = fs::metadata(self.source());
-        let identity = match (self.r#type.as_deref(), self.major, &on_host) {
-            (Some(kind @ ("b" | "c" | "u")), Some(major @ 1..), _) => (kind != "b", major, self.minor.unwrap_or(0)),
+        let (identity, on_host) = match (self.r#type.as_deref(), self.major, fs::metadata(source)) {
+            (Some(kind @ ("b" | "c" | "u")), Some(major @ 1..), on_host) => {
+                ((kind != "b", major, self.minor.unwrap_or(0)), on_host.ok())
+            }
             (.., Err(error)) => return Err(DeviceError::io(source, error)),
             (.., Ok(file)) if file.file_type().is_fifo() => return Ok(None),
-            (.., Ok(file)) => identify(file).ok_or_else(|| DeviceError::io(source, "not a device node"))?,
+            (.., Ok(file)) => {
+                let identity = identify(&file).ok_or_else(|| EditError::NotDeviceNode { path: source.to_owned() })?;
+                (identity, Some(file))
+            }
         };
 
-        let on_host = on_host.ok().filter(|file| identify(file) == Some(identity));
+        let on_host = on_host.filter(|file| identify(file) == Some(identity));
         let (mode, uid, gid) = on_host.map_or((DEFAULT_MODE, 0, 0), |file| (file.mode(), file.uid(), file.gid()));
         let read_only = self.permissions.as_deref().is_some_and(|given| !given.is_empty() && !given.contains('w'));
         let (character, major, minor) = identity;
@@ -110,7 +114,7 @@ mod tests {
 
     #[test]
     fn numbers_in_the_spec_take_precedence_over_the_host() {
-        let minor_of = |spec| resolve(spec).map(|node| node.device.minor).map_err(|error| error.0);
+        let minor_of = |spec| resolve(spec).map(|node| node.device.minor).map_err(|error| error.to_string());
         assert_eq!(minor_of(json!({"path": "/dev/null"})), Ok(3));
         assert_eq!(minor_of(json!({"path": "/dev/null", "type": "c", "major": 1, "minor": 5})), Ok(5));
         assert_eq!(minor_of(json!({"path": "/absent", "type": "b", "major": 1})), Ok(0));

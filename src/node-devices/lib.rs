@@ -14,6 +14,7 @@ mod checkpoint;
 mod claim;
 mod device_node;
 mod device_plugin;
+mod error;
 mod manager;
 mod plugin;
 mod pod_resources;
@@ -23,20 +24,7 @@ mod socket;
 #[cfg(test)]
 mod tests;
 
+pub use error::{ClaimError, DeviceError, EditError, PluginError, UnreadableCheckpoint, UnreadableSpec};
 pub use manager::DeviceManager;
 pub use pod_resources::PodResourcesService;
 pub use registration::provides_devices;
-
-use std::fmt::Display;
-use std::path::Path;
-
-/// Failure to prepare or unprepare a device. The text becomes an Event message.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct DeviceError(pub String);
-
-impl DeviceError {
-    fn io(path: &Path, error: impl Display) -> Self {
-        Self(format!("{}: {error}", path.display()))
-    }
-}

@@ -5,7 +5,7 @@ use crate::checkpoint::{CheckpointStore, boot_id};
 use crate::claim::{Claim, cdi_ids};
 use crate::device_plugin::{DevicePluginManager, Injection};
 use crate::registry::PluginRegistry;
-use crate::{DeviceError, cdi};
+use crate::{ClaimError, DeviceError, cdi};
 use k8s_openapi::api::core::v1::{Container, Pod};
 use parking_lot::Mutex;
 use raftsman_api::devices;
@@ -112,9 +112,7 @@ impl DeviceManager {
     async fn prepare_with_retry(&self, pod: &str, claims: &[Claim]) -> Result<(), DeviceError> {
         loop {
             let result = try_catch_async(self.prepare(pod, claims)).await;
-            let result = result.unwrap_or_else(|panic| {
-                Err(DeviceError(panic.record("pod-worker", "preparing its devices").to_string()))
-            });
+            let result = result.unwrap_or_else(|panic| Err(panic.record("pod-worker", "preparing its devices").into()));
 
             let mut operations = self.operations.lock();
             match operations.get_mut(pod) {
@@ -132,7 +130,7 @@ impl DeviceManager {
         let _pod = self.locks.lock(pod.to_owned()).await;
         for claim in claims {
             if !matches!(self.operations.lock().get(pod), Some(Operation::Preparing { .. })) {
-                return Err(DeviceError("the pod has terminated".to_owned()));
+                return Err(DeviceError::PodTerminated);
             }
 
             let _claim = self.locks.lock(claim.uid.clone()).await;
@@ -141,11 +139,12 @@ impl DeviceManager {
             }
 
             if let Some(other) = self.checkpoints.find_in_other_pods(pod, |other| other.conflicts_with(claim)) {
-                let name = &claim.name;
-                let other = format!("{}/{}", other.namespace, other.name);
-                return Err(DeviceError(format!(
-                    "ResourceClaim {name}: its devices are not yet unprepared for {other}"
-                )));
+                return Err(ClaimError::DevicesInUse {
+                    claim: claim.name.clone(),
+                    other_namespace: other.namespace,
+                    other_claim: other.name,
+                }
+                .into());
             }
 
             let shared = self
@@ -187,9 +186,7 @@ impl DeviceManager {
         }
 
         let spec_dirs = self.spec_dirs.clone();
-        try_catch_blocking(move || cdi::resolve(&spec_dirs, ids, injections))
-            .await
-            .map_err(|panic| DeviceError(panic.to_string()))?
+        try_catch_blocking(move || cdi::resolve(&spec_dirs, ids, injections)).await?
     }
 
     /// Whether the pod has or is preparing devices, and unpreparing has not started.

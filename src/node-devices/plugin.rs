@@ -1,7 +1,7 @@
 //! gRPC client for one DRA plugin.
 
-use crate::DeviceError;
 use crate::claim::{Claim, PreparedDevice};
+use crate::{DeviceError, PluginError};
 use raftsman_proto::dra::{v1, v1beta1};
 use raftsman_proto::registration::PluginInfo;
 use std::time::Duration;
@@ -11,8 +11,8 @@ use tonic::{Response, Status};
 /// Timeout for plugin calls, as in the kubelet. A failed call is retried.
 const CALL_TIMEOUT: Duration = Duration::from_secs(45);
 
-const V1: &str = "v1.DRAPlugin";
-const V1BETA1: &str = "v1beta1.DRAPlugin";
+pub(crate) const V1: &str = "v1.DRAPlugin";
+pub(crate) const V1BETA1: &str = "v1beta1.DRAPlugin";
 
 /// A registered DRA plugin.
 #[derive(Debug, Clone)]
@@ -25,15 +25,13 @@ pub struct Plugin {
 }
 
 pub(crate) async fn call_with_timeout<T>(
-    call: &str,
+    call: &'static str,
     response: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, DeviceError> {
     match tokio::time::timeout(CALL_TIMEOUT, response).await {
         Ok(Ok(response)) => Ok(response.into_inner()),
-        Ok(Err(status)) => {
-            Err(DeviceError(format!("{call}: rpc error: code = {:?} desc = {}", status.code(), status.message())))
-        }
-        Err(_) => Err(DeviceError(format!("{call}: the driver did not respond within {CALL_TIMEOUT:?}"))),
+        Ok(Err(status)) => Err(PluginError::Call { call, source: Box::new(status) }.into()),
+        Err(_) => Err(PluginError::CallTimeout { call, limit: CALL_TIMEOUT }.into()),
     }
 }
 
@@ -43,11 +41,13 @@ fn to_proto_claims(claim: &Claim) -> Vec<v1::Claim> {
 
 /// Checks a plugin's result for one claim. `error` is `None` if the claim is missing from the response, and empty on
 /// success.
-fn check_claim_result(call: &str, claim: &Claim, error: Option<&str>) -> Result<(), DeviceError> {
+fn check_claim_result(call: &'static str, claim: &Claim, error: Option<&str>) -> Result<(), DeviceError> {
     match error {
         Some("") => Ok(()),
-        Some(error) => Err(DeviceError(format!("{call} failed for ResourceClaim {}: {error}", claim.name))),
-        None => Err(DeviceError(format!("{call} skipped ResourceClaim {}", claim.name))),
+        Some(error) => {
+            Err(PluginError::ClaimFailed { call, claim: claim.name.clone(), message: error.to_owned() }.into())
+        }
+        None => Err(PluginError::ClaimSkipped { call, claim: claim.name.clone() }.into()),
     }
 }
 
@@ -61,7 +61,7 @@ impl Plugin {
         let versions = &info.supported_versions;
         match [V1, V1BETA1].into_iter().find(|known| versions.iter().any(|version| version == known)) {
             Some(version) => Ok(Self { name, is_v1beta1: version == V1BETA1, channel }),
-            None => Err(DeviceError(format!("driver {name:?} serves {versions:?}: this node needs {V1} or {V1BETA1}"))),
+            None => Err(PluginError::DriverVersions { driver: name, versions: versions.clone() }.into()),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use crate::device_plugin::DEVICE_PLUGIN_TYPE;
 use crate::registry::PLUGIN_TYPE as DRA_PLUGIN_TYPE;
-use crate::{DeviceError, DeviceManager};
+use crate::{DeviceError, DeviceManager, PluginError};
 use raftsman_proto::registration::PluginInfo;
 use std::path::Path;
 use std::time::Duration;
@@ -38,7 +38,7 @@ impl DeviceManager {
 /// Creates a channel that connects on its first call, and reconnects after the plugin restarts.
 fn lazy_channel(socket: &Path) -> Result<Channel, DeviceError> {
     let endpoint = Endpoint::from_shared(format!("unix://{}", socket.display()));
-    let endpoint = endpoint.map_err(|error| DeviceError::io(socket, error))?;
+    let endpoint = endpoint.map_err(|source| PluginError::InvalidSocket { socket: socket.to_owned(), source })?;
 
     Ok(endpoint.connect_timeout(DRA_CONNECT_TIMEOUT).connect_lazy())
 }

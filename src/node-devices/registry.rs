@@ -1,7 +1,7 @@
 //! Registry of the DRA plugins on this node.
 
-use crate::DeviceError;
 use crate::plugin::Plugin;
+use crate::{DeviceError, PluginError};
 use parking_lot::Mutex;
 use raftsman_proto::registration::PluginInfo;
 use std::collections::{BTreeMap, BTreeSet};
@@ -56,7 +56,7 @@ impl PluginRegistry {
     pub(crate) fn get(&self, name: &str) -> Result<Plugin, DeviceError> {
         let latest =
             self.plugins.lock().iter().rev().find(|(_, plugin)| plugin.name == name).map(|(_, plugin)| plugin.clone());
-        latest.ok_or_else(|| DeviceError(format!("DRA driver {name} is not registered")))
+        latest.ok_or_else(|| PluginError::DriverNotRegistered { driver: name.to_owned() }.into())
     }
 
     /// Reports the node's drivers whenever one may be gone for good: one grace period after startup and after each

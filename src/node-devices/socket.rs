@@ -42,12 +42,12 @@ const AUTHORITY: [u8; 2] = [1, b'x'];
 pub(crate) async fn serve(dir: &Path, routes: Routes) -> Result<(), DeviceError> {
     let path = dir.join(SOCKET_NAME);
     if raftsman_sys::connect_path(&path).is_ok() {
-        return Err(DeviceError::io(&path, "another process serves this socket; stop it or set another kubeletDir"));
+        return Err(DeviceError::SocketInUse { socket: path });
     }
     let listener = bind(dir, &path).map_err(|error| DeviceError::io(&path, error))?;
     let incoming = UnixListenerStream::new(listener).map(|accepted| accepted.map(relay));
     let served = Server::builder().add_routes(routes).serve_with_incoming(incoming).await;
-    served.map_err(|error| DeviceError::io(&path, error))
+    served.map_err(|source| DeviceError::Serve { socket: path, source })
 }
 
 fn bind(dir: &Path, path: &Path) -> io::Result<UnixListener> {
@@ -239,6 +239,6 @@ mod tests {
         assert!(!plugin.exists() && dir.path().join("checkpoint").exists());
         let _plugin = UnixListener::bind(&plugin).unwrap();
         let error = serve(dir.path(), Routes::default()).await.unwrap_err();
-        assert!(error.0.contains("another process serves this socket") && plugin.exists(), "{error}");
+        assert!(error.to_string().contains("another process serves this socket") && plugin.exists(), "{error}");
     }
 }

@@ -118,7 +118,7 @@ impl Fixture {
             Ok(false) => receiver.recv().await.unwrap(),
             ready => ready.map(drop),
         }
-        .map_err(|error| error.0)
+        .map_err(|error| error.to_string())
     }
 
     fn calls(&self) -> Vec<String> {
@@ -173,7 +173,7 @@ async fn device_is_reused_only_after_unprepare() {
     fixture.allocate("old", "d0", &["a"]);
     fixture.prepare("a", "old").await.unwrap();
     fixture.devices.plugins.deregister(&fixture.dir.path().join("sock"));
-    assert_eq!(fixture.devices.release("a").await.unwrap_err().0, "DRA driver x.io is not registered");
+    assert_eq!(fixture.devices.release("a").await.unwrap_err().to_string(), "DRA driver x.io is not registered");
     fixture.allocate("new", "d0", &["b"]);
     assert!(fixture.prepare("b", "new").await.unwrap_err().ends_with("not yet unprepared for x/old"));
     fixture.register();
@@ -189,7 +189,7 @@ async fn hanging_or_failing_call_blocks_only_its_pod() {
         .iter()
         .for_each(|(claim, pod)| fixture.allocate(claim, claim, &[pod]));
 
-    assert_eq!(fixture.devices.ensure_prepared(&pod("a", "hangs"), false, &fixture.cache, drop), Ok(false));
+    assert!(!fixture.devices.ensure_prepared(&pod("a", "hangs"), false, &fixture.cache, drop).unwrap());
     assert_eq!(
         fixture.prepare("b", "refused").await.unwrap_err(),
         "NodePrepareResources failed for ResourceClaim refused: too hot"
@@ -209,7 +209,7 @@ async fn pod_started_before_dra_support_keeps_running() {
     let fixture = Fixture::new();
     let pod = pod("a", "absent");
     assert!(fixture.devices.ensure_prepared(&pod, false, &fixture.cache, drop).is_err());
-    assert_eq!(fixture.devices.ensure_prepared(&pod, true, &fixture.cache, drop), Ok(true));
+    assert!(fixture.devices.ensure_prepared(&pod, true, &fixture.cache, drop).unwrap());
 }
 
 #[tokio::test]
@@ -221,7 +221,7 @@ async fn a_container_gets_the_edits_of_the_requests_that_it_names() {
     let second = container(json!([{"name": "d", "request": "two"}]));
 
     fixture.write_spec("run/broken.json", "{");
-    let error = fixture.devices.edits("a", &all, Vec::new()).await.unwrap_err().0;
+    let error = fixture.devices.edits("a", &all, Vec::new()).await.unwrap_err().to_string();
     assert!(
         error.contains("unresolvable CDI devices x.io/gpu=0") && error.contains("broken.json cannot be read"),
         "{error}"
@@ -274,7 +274,7 @@ async fn invalid_hook_is_an_error() {
         let spec = json!({"kind": "x.io/gpu", "devices": [{"name": "0", "containerEdits": edits}]});
         fixture.write_spec("run/x.json", &spec.to_string());
 
-        let error = fixture.devices.edits("a", &main, vec![injection.clone()]).await.unwrap_err().0;
+        let error = fixture.devices.edits("a", &main, vec![injection.clone()]).await.unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     }
 }

@@ -9,6 +9,6 @@ use tokio::runtime::Handle;
 ///
 /// `work` failed, or there is no Tokio runtime.
 pub(crate) fn block_on<T>(work: impl Future<Output = Result<T, VolumeError>>) -> Result<T, VolumeError> {
-    let runtime = Handle::try_current().map_err(|error| VolumeError(error.to_string()))?;
+    let runtime = Handle::try_current()?;
     runtime.block_on(work)
 }

@@ -3,7 +3,7 @@
 use crate::content::clean_path;
 use crate::credentials::CredentialPaths;
 use crate::token::credential_file;
-use crate::{Content, VolumeContext, VolumeError};
+use crate::{Content, NotIssued, NotReady, VolumeContext, VolumeError};
 use k8s_openapi::api::core::v1::PodCertificateProjection;
 
 pub(crate) fn files(
@@ -14,8 +14,10 @@ pub(crate) fn files(
     let paths = CredentialPaths::from_projection(source);
     let credential = match context.tokens.certificates.get(&paths.primary(&context.dir)) {
         Some(Ok(credential)) => credential,
-        Some(Err(error)) => return Err(VolumeError(format!("no certificate: {error}"))),
-        None => return Err(VolumeError("no certificate: it was not requested".to_owned())),
+        Some(Err(message)) => {
+            return Err(NotReady::Certificate(NotIssued::RequestFailed { message: message.clone() }).into());
+        }
+        None => return Err(NotReady::Certificate(NotIssued::NotRequested).into()),
     };
 
     let key = &credential.key;

@@ -6,7 +6,7 @@ use crate::host_path::HostPath;
 use crate::local::Local;
 use crate::local_path::LocalPath;
 use crate::nfs::Nfs;
-use crate::{Volume, VolumeError, csi, used_volume_names};
+use crate::{InvalidVolume, MissingObject, NotReady, Volume, VolumeError, csi, used_volume_names};
 use k8s_openapi::api::core::v1::{Container, PersistentVolume, PersistentVolumeClaim, Pod, Volume as ApiVolume};
 use raftsman_api::volumes::{
     LOCAL_PATH, directory_name, is_bound_to, is_owned_by, is_reachable_from, was_directory_created,
@@ -43,12 +43,10 @@ fn usable_claim<'a>(
 ) -> Result<&'a Arc<PersistentVolumeClaim>, VolumeError> {
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
     let name = claim_name(pod, declared).unwrap_or_default();
-    let claim = cache
-        .claim(namespace, &name)
-        .ok_or_else(|| VolumeError(format!("persistentvolumeclaim {name:?} not found")))?;
+    let claim = cache.claim(namespace, &name).ok_or_else(|| MissingObject::Claim { name: name.to_string() })?;
 
     if declared.ephemeral.is_some() && !is_owned_by(claim, pod) {
-        return Err(VolumeError(format!("PVC {namespace}/{name} was not created for this pod (pod is not owner)")));
+        return Err(InvalidVolume::ClaimOwner { namespace: namespace.to_owned(), name: name.to_string() }.into());
     }
 
     Ok(claim)
@@ -65,15 +63,13 @@ fn binding(declared: &ApiVolume, pod: &Pod, cache: &ObjectCache) -> Result<Bindi
 
     let volume = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_deref());
     let volume = volume.filter(|volume| !volume.is_empty() && phase(claim) == Some("Bound"));
-    let volume = volume.ok_or_else(|| VolumeError(format!("PersistentVolumeClaim {name:?} is not bound")))?;
+    let volume = volume.ok_or_else(|| NotReady::Unbound { claim: name.to_owned() })?;
 
     let persistent_volume = cache
         .volume(volume)
-        .ok_or_else(|| VolumeError(format!("persistentvolume {volume:?} of claim {name:?} not found")))?;
+        .ok_or_else(|| MissingObject::PersistentVolume { name: volume.to_owned(), claim: name.to_owned() })?;
     if !claim.metadata.uid.as_deref().is_some_and(|uid| is_bound_to(persistent_volume, uid)) {
-        return Err(VolumeError(format!(
-            "persistentvolume {volume:?} is not bound to claim {name:?}: see its claimRef"
-        )));
+        return Err(InvalidVolume::ClaimRef { volume: volume.to_owned(), claim: name.to_owned() }.into());
     }
 
     Ok((Arc::clone(claim), Arc::clone(persistent_volume)))
@@ -124,7 +120,7 @@ fn check_volume_mode(name: &str, pod: &Pod, block: bool) -> Result<(), VolumeErr
         return Ok(());
     }
     let (mode, field) = if block { ("Block", "volumeMounts") } else { ("Filesystem", "volumeDevices") };
-    Err(VolumeError(format!("volume {name} has volumeMode {mode}, but is specified in {field}")))
+    Err(InvalidVolume::VolumeMode { volume: name.to_owned(), mode, field }.into())
 }
 
 /// Returns the plugin for the volume bound to a claim.
@@ -135,7 +131,7 @@ pub(crate) fn resolve(declared: &ApiVolume, pod: &Pod, cache: &ObjectCache) -> R
     let node = pod.spec.as_ref().and_then(|spec| cache.node(spec.node_name.as_deref()?));
     if node.is_some_and(|node| !is_reachable_from(&volume, node)) {
         let name = volume.metadata.name.as_deref().unwrap_or_default();
-        return Err(VolumeError(format!("this node does not match the nodeAffinity of persistentvolume {name:?}")));
+        return Err(InvalidVolume::NodeAffinity { volume: name.to_owned() }.into());
     }
 
     let read_only = declared.persistent_volume_claim.as_ref().and_then(|source| source.read_only) == Some(true);
@@ -175,7 +171,7 @@ pub(crate) fn resolve(declared: &ApiVolume, pod: &Pod, cache: &ObjectCache) -> R
     let json = serde_json::to_value(&spec).unwrap_or_default();
     let known = ["iscsi", "fc", "rbd", "cephfs", "flexVolume"];
     let kind = known.into_iter().find(|kind| json.get(kind).is_some()).unwrap_or("of this persistent volume");
-    Err(VolumeError(format!("volume type {kind} is not supported")))
+    Err(InvalidVolume::Type { kind: kind.to_owned() }.into())
 }
 
 /// Returns the bindings of the claims that the pod's containers use.

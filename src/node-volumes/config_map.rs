@@ -1,7 +1,7 @@
 //! `configMap` volumes: a ConfigMap's keys as files, updated when it changes.
 
 use crate::content::{ContentBudget, project};
-use crate::{Content, Volume, VolumeContext, VolumeError, atomic_writer};
+use crate::{Content, MissingObject, Volume, VolumeContext, VolumeError, atomic_writer};
 use k8s_openapi::api::core::v1::{ConfigMap, ConfigMapVolumeSource};
 use raftsman_node_objects::cache::ObjectCache;
 use std::collections::BTreeMap;
@@ -28,7 +28,7 @@ impl Volume for ConfigMapVolume {
                 project("configmap", &bytes(map), self.0.items.as_ref(), self.0.default_mode, optional, budget)
             }
             None if optional => Ok(Content::new()),
-            None => Err(VolumeError(format!("configmap \"{}\" not found", self.0.name))),
+            None => Err(MissingObject::ConfigMap { name: self.0.name.clone() }.into()),
         }
     }
 

@@ -1,12 +1,12 @@
 //! File content of volumes that are projected from API objects.
 
-use crate::VolumeError;
+use crate::{InvalidVolume, MissingObject, VolumeError};
 use k8s_openapi::api::core::v1::KeyToPath;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 const DEFAULT_MODE: u32 = 0o644;
-const TENANT_POD_BYTES: usize = 4 << 20;
+pub(crate) const TENANT_POD_BYTES: usize = 4 << 20;
 /// Charged for each file, and for each directory in its path.
 const ENTRY_BYTES: usize = 2048;
 
@@ -39,10 +39,7 @@ impl ContentBudget {
     pub(crate) fn charge(&mut self, path: &str, bytes: usize) -> Result<(), VolumeError> {
         let cost = bytes + path.split('/').count() * ENTRY_BYTES;
 
-        self.0 = self.0.checked_sub(cost).ok_or_else(|| {
-            let limit = TENANT_POD_BYTES >> 20;
-            VolumeError(format!("a tenant's pod may mount {limit} MiB of API objects; mount fewer or smaller keys"))
-        })?;
+        self.0 = self.0.checked_sub(cost).ok_or(InvalidVolume::ContentTooLarge)?;
         Ok(())
     }
 
@@ -84,7 +81,7 @@ pub fn clean_path(path: &str) -> Result<String, VolumeError> {
 
     let has_valid_start = !path.starts_with('/') && names.first().is_some_and(|first| !first.starts_with(".."));
     if !has_valid_start || names.contains(&"..") {
-        return Err(VolumeError(format!("invalid path {path:?}: must be relative, without \"..\"")));
+        return Err(InvalidVolume::Path { path: path.to_owned() }.into());
     }
 
     Ok(names.join("/"))
@@ -116,7 +113,7 @@ pub fn project(
             }
             None if optional => {}
             None => {
-                return Err(VolumeError(format!("{source} references non-existent config key: {}", item.key)));
+                return Err(MissingObject::Key { kind: source.to_owned(), key: item.key.clone() }.into());
             }
         }
     }

@@ -1,6 +1,6 @@
 //! `volumeDevices`: raw block volumes.
 
-use crate::VolumeError;
+use crate::{InvalidVolume, NotReady, VolumeError};
 use k8s_openapi::api::core::v1::{Container, Pod};
 use nix::sys::stat::{major, minor};
 use raftsman_runtime::interface::BlockDevice;
@@ -37,10 +37,10 @@ pub fn devices(
 
     let device = |device: &k8s_openapi::api::core::v1::VolumeDevice| {
         let name = &device.name;
-        let source = volume_paths.get(name).ok_or_else(|| VolumeError(format!("volume {name:?} is not ready")))?;
+        let source = volume_paths.get(name).ok_or_else(|| NotReady::Device { volume: name.clone() })?;
         let node = std::fs::metadata(source).map_err(|error| VolumeError::io(source, error))?;
         if !node.file_type().is_block_device() {
-            return Err(VolumeError(format!("volume {name:?} is not a block device: use volumeMounts")));
+            return Err(InvalidVolume::NotBlockDevice { volume: name.clone() }.into());
         }
 
         let device_id = node.rdev();

@@ -1,7 +1,7 @@
 //! The life cycle of local-path directories. A directory is deleted only on a current [`DeleteOrder`], and never while
 //! in use. One that no volume refers to is kept and reported.
 
-use crate::{VolumeError, VolumeHost, claim, local_path, mount_table};
+use crate::{DirectoryError, VolumeError, VolumeHost, claim, local_path, mount_table};
 use k8s_openapi::api::core::v1::{PersistentVolume, Pod};
 use parking_lot::{Mutex, RwLock};
 use raftsman_api::orphans::{MAX_DIRECTORIES, OrphanedDirectory, OrphanedPod, Orphans};
@@ -57,7 +57,7 @@ impl Directories {
         }
 
         self.lost.lock().extend(path.file_name().map(|name| name.to_string_lossy().into_owned()));
-        Err(VolumeError(format!("directory {} is missing", path.display())))
+        Err(DirectoryError::Missing { path: path.to_owned() }.into())
     }
 
     fn is_terminating(&self, pod: &OrphanedPod, cache: &ObjectCache) -> bool {
@@ -104,7 +104,7 @@ fn remove_unless_mounted(directory: &Path) -> Result<(), VolumeError> {
         return Ok(());
     }
     if raftsman_sys::is_mount_point(directory) || mount_table::is_mounted_elsewhere(directory).map_err(failed)? {
-        return Err(VolumeError(format!("directory {} is still mounted", directory.display())));
+        return Err(DirectoryError::StillMounted { path: directory.to_owned() }.into());
     }
 
     tracing::info!(directory = %directory.display(), "deleting the directory of a released volume");
@@ -164,7 +164,7 @@ impl VolumeHost {
             return Some(Ok(Deletion::SharedWith(other.metadata.name.clone().unwrap_or_default())));
         }
         if let Some(pod) = users(&cache).get(name) {
-            return Some(Err(VolumeError(format!("directory {name} is in use by pod {pod}"))));
+            return Some(Err(DirectoryError::InUse { handle: name.to_string(), pod: pod.to_string() }.into()));
         }
         drop(cache);
         // A handle that is not a plain name never had a directory.

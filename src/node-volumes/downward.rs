@@ -1,7 +1,7 @@
 //! `downwardAPI` volumes: the pod's own fields as files. Labels and annotations are kept up to date.
 
 use crate::content::{ContentBudget, clean_path, mode};
-use crate::{Content, File, Volume, VolumeContext, VolumeError, atomic_writer};
+use crate::{Content, File, InvalidVolume, Volume, VolumeContext, VolumeError, atomic_writer};
 use k8s_openapi::api::core::v1::{DownwardAPIVolumeFile, DownwardAPIVolumeSource};
 use raftsman_node_objects::cache::ObjectCache;
 use raftsman_node_objects::pod::{field, resource_field};
@@ -21,13 +21,10 @@ pub(crate) fn files(
             (Some(selector), _) => field(&context.pod, &selector.field_path, &context.downward),
             (None, Some(selector)) => resource_field(&context.pod, None, selector, &context.downward),
             (None, None) => {
-                return Err(VolumeError(format!(
-                    "downwardAPI item {:?} has neither fieldRef nor resourceFieldRef",
-                    item.path
-                )));
+                return Err(InvalidVolume::EmptyDownwardItem { path: item.path.clone() }.into());
             }
         };
-        let text = text.map_err(|error| VolumeError(error.to_string()))?;
+        let text = text.map_err(InvalidVolume::Downward)?;
         budget.charge(&item.path, text.len())?;
 
         let file = File { data: text.into_bytes(), mode: mode(item.mode, default), user: None };

@@ -1,6 +1,6 @@
 //! `emptyDir`: a directory that lives as long as its pod, on disk, in memory or in huge pages.
 
-use crate::{Content, Volume, VolumeContext, VolumeError, fault_disk};
+use crate::{Content, HostError, InvalidVolume, Volume, VolumeContext, VolumeError, fault_disk};
 use k8s_openapi::api::core::v1::{EmptyDirVolumeSource, Pod};
 use nix::mount::{MsFlags, mount};
 use nix::sys::statfs::{TMPFS_MAGIC, statfs};
@@ -22,8 +22,11 @@ pub(crate) fn ensure_tmpfs(dir: &Path, size: Option<i64>) -> Result<bool, Volume
     let size = size.map(|size| format!(",size={size}")).unwrap_or_default();
     let options = format!("mode=0755{size}");
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
-    mount(Some("tmpfs"), dir, Some("tmpfs"), flags, Some(options.as_str()))
-        .map_err(|error| VolumeError::io(dir, format!("failed to mount tmpfs: {error}")))?;
+    mount(Some("tmpfs"), dir, Some("tmpfs"), flags, Some(options.as_str())).map_err(|source| HostError::Mount {
+        path: dir.to_owned(),
+        file_system: "tmpfs",
+        source,
+    })?;
     Ok(true)
 }
 
@@ -34,10 +37,8 @@ fn huge_page_size(medium: &str, pod: &Pod) -> Result<u64, VolumeError> {
         huge_pages::pod_totals(pod).into_keys().filter(|size| named.is_none_or(|named| named == Some(*size)));
     match (sizes.next(), sizes.next()) {
         (Some(size), None) => Ok(size),
-        (None, _) => Err(VolumeError(format!("emptyDir medium {medium} needs a hugepages limit of its page size"))),
-        (Some(_), Some(_)) => {
-            Err(VolumeError("the pod has several huge page sizes: use a medium such as HugePages-2Mi".to_owned()))
-        }
+        (None, _) => Err(InvalidVolume::NoHugePages { medium: medium.to_owned() }.into()),
+        (Some(_), Some(_)) => Err(InvalidVolume::AmbiguousHugePages.into()),
     }
 }
 
@@ -49,8 +50,11 @@ fn ensure_hugetlbfs(dir: &Path, page_size: u64) -> Result<bool, VolumeError> {
     fs::create_dir_all(dir).map_err(|error| VolumeError::io(dir, error))?;
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
     let options = format!("pagesize={page_size}");
-    mount(Some("nodev"), dir, Some("hugetlbfs"), flags, Some(options.as_str()))
-        .map_err(|error| VolumeError::io(dir, format!("failed to mount hugetlbfs: {error}")))?;
+    mount(Some("nodev"), dir, Some("hugetlbfs"), flags, Some(options.as_str())).map_err(|source| HostError::Mount {
+        path: dir.to_owned(),
+        file_system: "hugetlbfs",
+        source,
+    })?;
     Ok(true)
 }
 
@@ -67,7 +71,7 @@ fn ensure_dir(dir: &Path) -> Result<bool, VolumeError> {
 fn is_tmpfs_mount(dir: &Path) -> Result<bool, VolumeError> {
     let metadata = fs::metadata(dir).map_err(|error| VolumeError::io(dir, error))?;
     let parent = fs::metadata(dir.join("..")).map_err(|error| VolumeError::io(dir, error))?;
-    let kind = statfs(dir).map_err(|error| VolumeError::io(dir, error))?;
+    let kind = statfs(dir).map_err(|source| HostError::Statfs { path: dir.to_owned(), source })?;
     Ok(metadata.dev() != parent.dev() && kind.filesystem_type() == TMPFS_MAGIC)
 }
 
@@ -115,7 +119,7 @@ impl Volume for EmptyDir {
                 ensure_hugetlbfs(dir, huge_page_size(medium, &context.pod)?)?
             }
             Some(other) => {
-                return Err(VolumeError(format!("emptyDir medium {other:?} is not supported")));
+                return Err(InvalidVolume::Medium { medium: other.to_owned() }.into());
             }
         };
 

@@ -3,7 +3,7 @@
 //! The holder has a marker file among its volumes. The marker survives agent restarts and is removed only when the
 //! pod's containers are gone, even if the Pod object was force-deleted earlier.
 
-use crate::{VolumeError, VolumeHost};
+use crate::{NotReady, VolumeError, VolumeHost};
 use raftsman_node_host::pod_volume_dir;
 use std::fs;
 use std::path::Path;
@@ -23,9 +23,7 @@ pub(crate) fn acquire(host: &VolumeHost, pod_dir: &Path, volume_uid: &str) -> Re
     marker.parent().map_or(Ok(()), fs::create_dir_all).map_err(failed)?;
     for other in fs::read_dir(pod_dir.parent().unwrap_or(pod_dir)).map_err(failed)? {
         if pod_volume_dir(&other.map_err(failed)?.path(), &name).exists() {
-            return Err(VolumeError(
-                "volume uses the ReadWriteOncePod access mode and is already in use by another pod".to_owned(),
-            ));
+            return Err(NotReady::InExclusiveUse.into());
         }
     }
 

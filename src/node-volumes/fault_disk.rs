@@ -3,7 +3,7 @@
 //! `volumes/.fault-disks/VOLUME` in the pod's directory holds `disk`, a symlink to the disk, and `data`, the bind mount that
 //! containers get.
 
-use crate::{VolumeContext, VolumeError, VolumeHost};
+use crate::{HostError, InvalidVolume, VolumeContext, VolumeError, VolumeHost};
 use raftsman_api::faults::DISK_ANNOTATION;
 use raftsman_node_host::pod_volume_dir;
 use raftsman_node_objects::pod::huge_pages::parse_bytes;
@@ -104,8 +104,7 @@ pub(crate) fn create_if_requested(context: &VolumeContext, disk: &Disk) -> Resul
     }
 
     let bytes = parse_bytes(size).filter(|bytes| SIZES.contains(bytes));
-    let bytes =
-        bytes.ok_or_else(|| VolumeError(format!("{DISK_ANNOTATION}: {size:?} is not a size from 16Mi to 16Gi")))?;
+    let bytes = bytes.ok_or_else(|| InvalidVolume::FaultDiskSize { size: size.to_owned() })?;
 
     let failed = |error: io::Error| VolumeError::io(&disk.0, error);
     let _lock = disk.lock().map_err(failed)?;
@@ -121,7 +120,7 @@ pub(crate) fn host_path(context: &VolumeContext, disk: &Disk, plain: &Path) -> R
     let entry = entry_of(context);
     if !disk.exists().map_err(failed)? {
         return match linked_disk(&entry) {
-            Some(_) => Err(VolumeError(format!("the image in {} is missing; delete the pod", disk.0.display()))),
+            Some(_) => Err(HostError::FaultDiskMissing { path: disk.0.clone() }.into()),
             None => Ok(plain.to_owned()),
         };
     }
@@ -135,7 +134,7 @@ pub(crate) fn recover(pod_dir: &Path, volume: &str) -> Result<(), VolumeError> {
     let entry = pod_dir.join(POD_DIRECTORY).join(volume);
     let Some(disk) = linked_disk(&entry) else { return Ok(()) };
 
-    let failed = |error: io::Error| VolumeError(format!("volume {volume:?}: {error}"));
+    let failed = |source| VolumeError::from(HostError::FaultDiskRecovery { volume: volume.to_owned(), source });
     let _lock = disk.lock().map_err(failed)?;
     disk.mount().and_then(|()| bind(&disk, &entry)).map_err(failed)
 }

@@ -3,7 +3,7 @@
 
 use crate::blocking::block_on;
 use crate::content::clean_path;
-use crate::{Content, Volume, VolumeContext, VolumeError};
+use crate::{Content, InvalidVolume, Volume, VolumeContext, VolumeError};
 use k8s_openapi::api::core::v1::{GitRepoVolumeSource, Pod};
 use raftsman_api::isolation::Isolation;
 use raftsman_node_objects::cache::ObjectCache;
@@ -31,6 +31,19 @@ const _: () = assert!(raftsman_runtime::CONFINED_GID == raftsman_network::interf
 /// Builds a command to run in a directory, paired with the protocols that git may use.
 type GitRunner = (fn(&str, &Path) -> Command, &'static str);
 
+/// A git command failed.
+#[derive(Debug, thiserror::Error)]
+pub enum GitError {
+    #[error("gitRepo volumes require git: install it on the node")]
+    NotInstalled,
+    #[error("git {subcommand}: {source}")]
+    Run { subcommand: String, source: std::io::Error },
+    #[error("git {subcommand} timed out after {:?}", GIT_TIMEOUT)]
+    Timeout { subcommand: String },
+    #[error("git {subcommand} failed ({status}): {stderr}")]
+    Failed { subcommand: String, status: std::process::ExitStatus, stderr: String },
+}
+
 pub(crate) struct GitRepo(pub GitRepoVolumeSource);
 
 impl GitRepo {
@@ -53,7 +66,7 @@ impl GitRepo {
         let revision = revision.as_deref().filter(|revision| !revision.is_empty()).unwrap_or("HEAD");
         for (field, text) in [("repository", repository.as_str()), ("revision", revision)] {
             if text.starts_with('-') || text.is_empty() {
-                return Err(VolumeError(format!("gitRepo.{field} {text:?} is invalid: it must not begin with \"-\"")));
+                return Err(InvalidVolume::GitArgument { field, value: text.to_owned() }.into());
             }
         }
 
@@ -130,8 +143,7 @@ pub(crate) fn check_egress(pod: &Pod, cache: &ObjectCache) -> Result<(), VolumeE
     let policies = cache.network_policies().policies(pod.metadata.namespace.as_deref().unwrap_or_default());
 
     if Isolation::from_policies(|key| labels?.get(key).map(String::as_str), &[], policies).egress.is_some() {
-        let message = "gitRepo would bypass the pod's egress NetworkPolicy: clone in an init container instead";
-        return Err(VolumeError(message.to_owned()));
+        return Err(InvalidVolume::GitBypassesPolicy.into());
     }
 
     Ok(())
@@ -148,20 +160,20 @@ async fn git(args: &[String], work_dir: &Path, (program, protocols): GitRunner) 
 
     let subcommand = args.first().map_or("", String::as_str);
     let output = match tokio::time::timeout(GIT_TIMEOUT, command.output()).await {
-        Ok(output) => output.map_err(|error| VolumeError(format!("git {subcommand}: {error}")))?,
-        Err(_) => return Err(VolumeError(format!("git {subcommand} timed out after {GIT_TIMEOUT:?}"))),
+        Ok(output) => output.map_err(|source| GitError::Run { subcommand: subcommand.to_owned(), source })?,
+        Err(_) => return Err(GitError::Timeout { subcommand: subcommand.to_owned() }.into()),
     };
 
     if output.status.success() {
         return Ok(());
     }
     if output.status.code() == Some(EXIT_NOT_FOUND) {
-        return Err(VolumeError("gitRepo volumes require git: install it on the node".to_owned()));
+        return Err(GitError::NotInstalled.into());
     }
 
     let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
     let stderr: String = stderr.chars().take(MAX_STDERR_CHARS).collect();
-    Err(VolumeError(format!("git {subcommand} failed ({}): {stderr}", output.status)))
+    Err(GitError::Failed { subcommand: subcommand.to_owned(), status: output.status, stderr }.into())
 }
 
 impl Volume for GitRepo {
@@ -205,7 +217,7 @@ mod tests {
                 repo(repository, revision, None)
                     .shallow_fetch_commands()
                     .unwrap_err()
-                    .0
+                    .to_string()
                     .contains("must not begin with")
             );
         }
@@ -248,7 +260,7 @@ mod tests {
         let first = set_up(Some("first"), "file", "first").await.unwrap().unwrap();
         assert!(first.join("site/first").exists() && !first.join("site/second").exists());
 
-        let error = set_up(None, PROTOCOLS, "refused").await.unwrap().unwrap_err().0;
+        let error = set_up(None, PROTOCOLS, "refused").await.unwrap().unwrap_err().to_string();
         assert!(error.contains("not allowed"), "{error}");
         assert!(!dir.path().join("pod/volumes/refused").exists());
     }

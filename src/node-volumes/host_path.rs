@@ -1,7 +1,7 @@
 //! `hostPath` volumes: a file or directory of the host.
 
 use crate::log_paths::remap_log_path;
-use crate::{Content, Volume, VolumeContext, VolumeError};
+use crate::{Content, HostError, InvalidVolume, Volume, VolumeContext, VolumeError};
 use k8s_openapi::api::core::v1::HostPathVolumeSource;
 use std::fs;
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
@@ -36,8 +36,7 @@ impl Volume for HostPath {
         };
         result.map_err(|error| VolumeError::io(&path, error))?;
 
-        let type_error =
-            |what: &str| VolumeError(format!("hostPath type check failed: {} is not a {what}", path.display()));
+        let type_error = |expected| VolumeError::from(HostError::WrongFileType { path: path.clone(), expected });
         let actual = fs::metadata(&path).map(|meta| meta.file_type());
         let is = |test: fn(&fs::FileType) -> bool| actual.as_ref().is_ok_and(test);
         match kind {
@@ -54,7 +53,7 @@ impl Volume for HostPath {
                 return Err(type_error("block device"));
             }
             "Directory" | "DirectoryOrCreate" | "File" | "FileOrCreate" | "Socket" | "CharDevice" | "BlockDevice" => {}
-            other => return Err(VolumeError(format!("hostPath type {other:?} is unknown"))),
+            other => return Err(InvalidVolume::HostPathType { kind: other.to_owned() }.into()),
         }
 
         Ok(path)

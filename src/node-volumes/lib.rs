@@ -17,6 +17,7 @@ mod directories;
 mod disk;
 mod downward;
 mod empty_dir;
+mod error;
 mod exclusive;
 pub mod fault_disk;
 mod git_repo;
@@ -43,13 +44,17 @@ mod trust_bundle;
 mod usage;
 
 pub use claim::{has_csi_volumes, has_fenceable_volumes, token_requests, waiting_for};
-pub use csi::{CsiDrivers, FencingOutcome, PluginHandler, PodFencing, maintain_volumes};
+pub use csi::{CsiDrivers, CsiError, FencingError, FencingOutcome, PluginHandler, PodFencing, maintain_volumes};
 pub use devices::{BoundDevice, devices};
 pub use directories::{Deletion, Directories};
 pub use empty_dir::empty_dir_limits;
+pub use error::{HostError, InvalidVolume, MissingObject, NotIssued, NotReady, VolumeError};
+pub use git_repo::GitError;
 pub use image::images;
 pub use kubelet_paths::{KubeletPaths, exposed_volumes};
+pub use local_path::DirectoryError;
 pub use mounts::{BoundMount, is_recursive_read_only, resolve_mounts};
+pub use nfs::NfsError;
 pub use pod_volumes::{fs_group, refresh, set_up, shared_writable_paths, used_volume_names};
 pub use predecessor::check_no_predecessor;
 pub use recycle::scrub;
@@ -62,19 +67,8 @@ use parking_lot::Mutex;
 use raftsman_node_host::KubeletDir;
 use raftsman_node_objects::cache::{ObjectCache, claim_name};
 use raftsman_node_objects::pod::DownwardInfo;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
-
-/// Volume setup failed. The text becomes the message of a `FailedMount` Event.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct VolumeError(pub String);
-
-impl VolumeError {
-    pub(crate) fn io(path: &Path, error: impl std::fmt::Display) -> Self {
-        Self(format!("{}: {error}", path.display()))
-    }
-}
 
 /// Node-wide volume state, shared by all pods.
 pub struct VolumeHost {
@@ -218,7 +212,7 @@ fn from_spec(declared: &ApiVolume, pod: &Pod, cache: &ObjectCache) -> Result<Box
     let json = serde_json::to_value(declared).unwrap_or_default();
     let kind = json.as_object().and_then(|all| all.keys().find(|key| *key != "name")).cloned();
     match kind {
-        Some(kind) => Err(VolumeError(format!("volume type {kind} is not supported"))),
+        Some(kind) => Err(InvalidVolume::Type { kind }.into()),
         // A volume without a source is an emptyDir.
         None => Ok(Box::new(empty_dir::EmptyDir(Default::default()))),
     }

@@ -3,7 +3,7 @@
 use crate::disk::Disk;
 use crate::host_path::HostPath;
 use crate::nfs::USERSPACE_OPTIONS;
-use crate::{Content, Volume, VolumeContext, VolumeError};
+use crate::{Content, HostError, Volume, VolumeContext, VolumeError};
 use k8s_openapi::api::core::v1::HostPathVolumeSource;
 use nix::mount::{MsFlags, mount};
 use nix::sys::statvfs::{FsFlags, statvfs};
@@ -132,7 +132,7 @@ impl Volume for Local {
         // Under this directory, the runtime only unmounts when the pod is removed, and deletes no files.
         let target = context.remote_dir();
         bind(&source, &target, flags)
-            .map_err(|error| VolumeError::io(&source, format!("cannot apply mountOptions: {error}")))?;
+            .map_err(|error| HostError::MountOptions { path: source.to_path_buf(), source: error })?;
         Ok(target)
     }
 

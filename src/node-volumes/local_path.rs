@@ -1,11 +1,35 @@
 //! The built-in provisioner's volumes: directories under the node's own data directory.
 
-use crate::{Content, Volume, VolumeContext, VolumeError, fault_disk};
+use crate::{Content, InvalidVolume, Volume, VolumeContext, VolumeError, fault_disk};
 use raftsman_api::lineage::volume::{MountPlan, plan_mount};
 use raftsman_api::volumes::DIRECTORY_CREATED;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Component, Path, PathBuf};
+
+/// The state of a local-path directory forbids its use or its deletion.
+#[derive(Debug, thiserror::Error)]
+pub enum DirectoryError {
+    #[error("directory {path} is missing")]
+    Missing { path: PathBuf },
+    #[error("directory {path} of persistentvolume {volume} is missing; {}", remedy_for_loss(.volume))]
+    Lost { path: PathBuf, volume: String },
+    #[error("directory {path} of persistentvolume {volume} held files and is empty now; {}", remedy_for_loss(.volume))]
+    Emptied { path: PathBuf, volume: String },
+    #[error("directory {path} is being deleted")]
+    BeingDeleted { path: PathBuf },
+    #[error("directory {path} is still mounted")]
+    StillMounted { path: PathBuf },
+    #[error("directory {handle} is in use by pod {pod}")]
+    InUse { handle: String, pod: String },
+}
+
+fn remedy_for_loss(volume: &str) -> String {
+    format!(
+        "mount its disk or restore it, or accept the loss and start with an empty volume: \
+         kubectl annotate pv {volume} {DIRECTORY_CREATED}-"
+    )
+}
 
 pub(crate) struct LocalPath {
     pub volume_name: String,
@@ -29,23 +53,12 @@ pub(crate) fn create(dir: &Path) -> std::io::Result<()> {
     dir.ancestors().take(3).try_for_each(|directory| fs::File::open(directory)?.sync_all())
 }
 
-impl LocalPath {
-    fn loss_error(&self, dir: &Path, problem: &str) -> VolumeError {
-        VolumeError(format!(
-            "directory {path} of persistentvolume {name} {problem}; mount its disk or restore it, or accept the \
-             loss and start with an empty volume: kubectl annotate pv {name} {DIRECTORY_CREATED}-",
-            path = dir.display(),
-            name = self.volume_name,
-        ))
-    }
-}
-
 impl Volume for LocalPath {
     fn set_up(&self, context: &VolumeContext, _content: &Content) -> Result<PathBuf, VolumeError> {
         let dir = volume_dir(&context.host.local_path_dir, &self.handle)
-            .ok_or_else(|| VolumeError(format!("volumeHandle {:?} is not a plain name", self.handle)))?;
+            .ok_or_else(|| InvalidVolume::Handle { handle: self.handle.clone() })?;
         if context.host.directories.is_being_deleted(&self.handle) {
-            return Err(VolumeError(format!("directory {} is being deleted", dir.display())));
+            return Err(DirectoryError::BeingDeleted { path: dir }.into());
         }
 
         let failed = |error: std::io::Error| VolumeError::io(&dir, error);
@@ -69,8 +82,12 @@ impl Volume for LocalPath {
                 fault_disk::link_local_path(&disk, &dir).map_err(failed)?;
                 create(&dir).map_err(failed)?;
             }
-            MountPlan::RefuseMissing => return Err(self.loss_error(&dir, "is missing")),
-            MountPlan::RefuseEmptied => return Err(self.loss_error(&dir, "held files and is empty now")),
+            MountPlan::RefuseMissing => {
+                return Err(DirectoryError::Lost { path: dir, volume: self.volume_name.clone() }.into());
+            }
+            MountPlan::RefuseEmptied => {
+                return Err(DirectoryError::Emptied { path: dir, volume: self.volume_name.clone() }.into());
+            }
         }
 
         let pod = context.pod.metadata.uid.clone().unwrap_or_default();

@@ -1,6 +1,6 @@
 //! `volumeMounts`: resolves a container's mounts, including `subPath`.
 
-use crate::VolumeError;
+use crate::{HostError, InvalidVolume, NotReady, VolumeError};
 use k8s_openapi::api::core::v1::{Container, Pod, Volume as ApiVolume, VolumeMount};
 use raftsman_node_objects::pod::expand;
 use raftsman_runtime::interface::MountPropagation;
@@ -38,13 +38,13 @@ pub fn resolve_mounts(
     let mut mounts = Vec::new();
     for (index, mount) in container.volume_mounts.iter().flatten().enumerate() {
         let volume_path = volume_paths.get(&mount.name);
-        let volume_path = volume_path.ok_or_else(|| VolumeError(format!("volume \"{}\" is not ready", mount.name)))?;
+        let volume_path = volume_path.ok_or_else(|| NotReady::Mount { volume: mount.name.clone() })?;
         crate::fault_disk::recover(dir, &mount.name)?;
 
         let sub_path = match (&mount.sub_path, &mount.sub_path_expr) {
             (Some(path), _) if !path.is_empty() => Some(path.clone()),
             (_, Some(path)) if !path.is_empty() => {
-                Some(expand(path, MAX_PATH_LEN, &value).map_err(|error| VolumeError(format!("subPathExpr: {error}")))?)
+                Some(expand(path, MAX_PATH_LEN, &value).map_err(InvalidVolume::SubPathExpr)?)
             }
             _ => None,
         };
@@ -53,9 +53,8 @@ pub fn resolve_mounts(
             Some(sub_path) => {
                 let mount_point = dir.join("subpaths").join(&container.name).join(index.to_string());
                 // Bind-mount now: resolving the path again later could follow a swapped symlink.
-                raftsman_runtime::mount_subpath(volume_path, Path::new(&sub_path), &mount_point).map_err(|error| {
-                    let name = &mount.name;
-                    VolumeError(format!("failed to prepare subPath {sub_path:?} for volumeMount \"{name}\": {error}"))
+                raftsman_runtime::mount_subpath(volume_path, Path::new(&sub_path), &mount_point).map_err(|source| {
+                    HostError::SubPath { volume: mount.name.clone(), sub_path: sub_path.clone(), source }
                 })?;
                 mount_point
             }

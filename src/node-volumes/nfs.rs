@@ -30,6 +30,16 @@ pub(crate) const USERSPACE_OPTIONS: [&str; 16] = [
     "user", "nouser", "bg", "fg",
 ];
 
+/// An NFS export cannot be mounted.
+#[derive(Debug, thiserror::Error)]
+pub enum NfsError {
+    #[error("server {server:?}: {source}")]
+    Resolve { server: String, source: io::Error },
+    /// `reason` explains `source`, with a remedy if one is known.
+    #[error("mount of {server}:{path}: {reason}")]
+    Mount { server: String, path: String, reason: String, source: io::Error },
+}
+
 /// An NFS export.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Nfs {
@@ -98,8 +108,8 @@ impl Nfs {
         if self.version().is_some() { vec![mount("")] } else { VERSIONS.into_iter().map(mount).collect() }
     }
 
-    fn mount_error(&self, error: &io::Error) -> VolumeError {
-        let reason = match error.raw_os_error() {
+    fn mount_error(&self, source: io::Error) -> NfsError {
+        let reason = match source.raw_os_error() {
             Some(libc::ENODEV) => {
                 "the kernel of this node has no NFS client: load its module (modprobe nfs) or use one that has it"
                     .into()
@@ -119,9 +129,10 @@ impl Nfs {
                 ),
                 None => "the server and the kernel of this node have no version in common".into(),
             },
-            _ => error.to_string(),
+            _ => source.to_string(),
         };
-        VolumeError(format!("mount of {}:{}: {reason}", self.server, self.path))
+
+        NfsError::Mount { server: self.server.clone(), path: self.path.clone(), reason, source }
     }
 
     async fn mount(&self, address: IpAddr, target: &Path) -> io::Result<()> {
@@ -176,11 +187,11 @@ impl Nfs {
 
         let addresses: Vec<IpAddr> = match (self.server.as_str(), 0_u16).to_socket_addrs() {
             Ok(resolved) => resolved.map(|address| address.ip()).filter(|ip| self.allows_family_of(*ip)).collect(),
-            Err(error) => return Err(VolumeError(format!("server {:?}: {error}", self.server))),
+            Err(error) => return Err(NfsError::Resolve { server: self.server.clone(), source: error }.into()),
         };
 
         let mounting = mount_first_reachable(&addresses, async |address| self.mount(address, dir).await);
-        block_on(async { mounting.await.map_err(|error| self.mount_error(&error)) })
+        block_on(async { mounting.await.map_err(|error| self.mount_error(error).into()) })
     }
 }
 
@@ -283,13 +294,13 @@ mod tests {
     #[test]
     fn missing_kernel_client_suggests_modprobe() {
         let nfs = Nfs { server: "files".to_owned(), path: "/data".to_owned(), ..Nfs::default() };
-        let message = nfs.mount_error(&io::Error::from_raw_os_error(libc::ENODEV)).0;
+        let message = nfs.mount_error(io::Error::from_raw_os_error(libc::ENODEV)).to_string();
         assert!(message.starts_with("mount of files:/data: ") && message.contains("modprobe nfs"), "{message}");
     }
 
     fn error_message(options: &str, errno: i32) -> String {
         let nfs = Nfs { options: vec![options.to_owned()], ..Nfs::default() };
-        nfs.mount_error(&io::Error::from_raw_os_error(errno)).0
+        nfs.mount_error(io::Error::from_raw_os_error(errno)).to_string()
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! `fsGroup`: changes the group and permissions of a volume's files so that the pod can use them.
 
-use crate::VolumeError;
+use crate::{HostError, VolumeError};
 use nix::libc::{O_NOFOLLOW, O_PATH};
 use std::fs::{File, Metadata, OpenOptions, Permissions, ReadDir, read_dir, set_permissions};
 use std::io;
@@ -59,8 +59,7 @@ impl FsGroup {
     ///
     /// A directory cannot be read.
     pub fn apply(self, root: &Path) -> Result<(), VolumeError> {
-        let failed =
-            |error: io::Error| VolumeError::io(root, format!("failed to apply fsGroup {}: {error}", self.group));
+        let failed = |source| HostError::FsGroup { path: root.to_owned(), group: self.group, source };
         let first_failure = self.walk(root).map_err(failed)?;
         if let Some((path, error)) = first_failure {
             tracing::warn!(path = %path.display(), group = self.group, %error, "failed to change the group or mode of a volume file");

@@ -95,9 +95,8 @@ fn prepare(
 
     let mut paths = BTreeMap::new();
     for declared in declared.iter().filter(|declared| used.contains(&declared.name)) {
-        let with_name = |error: VolumeError| {
-            VolumeError(format!("MountVolume.SetUp failed for volume \"{}\" : {error}", declared.name))
-        };
+        let with_name =
+            |error: VolumeError| VolumeError::SetUp { volume: declared.name.clone(), source: Box::new(error) };
 
         // A refresh must not depend on the current state of claims.
         if only_live && (declared.csi.is_some() || claim_name(pod, declared).is_some()) {

@@ -3,7 +3,7 @@
 //! The API has one pod per name, but a restore or a forced deletion replaces a pod that is still running. The check asks
 //! the runtime, because after an agent restart only the runtime knows the replaced pod.
 
-use crate::VolumeError;
+use crate::{NotReady, VolumeError};
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_api::lineage::volume::waits_for_predecessor;
 use raftsman_node_objects::pod::is_static;
@@ -31,7 +31,12 @@ pub async fn check_no_predecessor(runtime: &dyn Pods, pod: &Pod) -> Result<(), V
                 return Ok(());
             }
 
-            return Err(VolumeError(format!("cannot check for a previous pod {namespace}/{name}: {error}")));
+            return Err(NotReady::PredecessorUnknown {
+                namespace: namespace.to_owned(),
+                name: name.to_owned(),
+                source: error,
+            }
+            .into());
         }
     };
 
@@ -40,10 +45,8 @@ pub async fn check_no_predecessor(runtime: &dyn Pods, pod: &Pod) -> Result<(), V
     };
 
     let spec = &predecessor.spec;
-    Err(VolumeError(format!(
-        "waiting for the previous pod {}/{} (UID {}) to stop, because it may use the same volumes",
-        spec.namespace, spec.name, spec.uid
-    )))
+    Err(NotReady::Predecessor { namespace: spec.namespace.clone(), name: spec.name.clone(), uid: spec.uid.clone() }
+        .into())
 }
 
 fn has_live_container(pod: &ObservedPod) -> bool {
@@ -77,6 +80,6 @@ mod tests {
         assert!(check_no_predecessor(&runtime, &pod).await.is_err());
 
         runtime.start_container("u", &ContainerSpec::default()).await.unwrap();
-        assert_eq!(check_no_predecessor(&runtime, &pod).await, Ok(()));
+        check_no_predecessor(&runtime, &pod).await.unwrap();
     }
 }

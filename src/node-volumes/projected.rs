@@ -3,8 +3,8 @@
 use crate::content::{ContentBudget, project};
 use crate::empty_dir::ensure_tmpfs;
 use crate::{
-    Content, Volume, VolumeContext, VolumeError, atomic_writer, certificate, config_map, downward, secret, token,
-    trust_bundle,
+    Content, InvalidVolume, MissingObject, Volume, VolumeContext, VolumeError, atomic_writer, certificate, config_map,
+    downward, secret, token, trust_bundle,
 };
 use k8s_openapi::api::core::v1::{ProjectedVolumeSource, VolumeProjection};
 use raftsman_node_objects::cache::ObjectCache;
@@ -28,7 +28,7 @@ impl ProjectedVolume {
                     project("configmap", &config_map::bytes(map), source.items.as_ref(), default, optional, budget)
                 }
                 None if optional => Ok(Content::new()),
-                None => Err(VolumeError(format!("configmap \"{}\" not found", source.name))),
+                None => Err(MissingObject::ConfigMap { name: source.name.clone() }.into()),
             };
         }
 
@@ -39,7 +39,7 @@ impl ProjectedVolume {
                     project("secret", &secret::bytes(stored), source.items.as_ref(), default, optional, budget)
                 }
                 None if optional => Ok(Content::new()),
-                None => Err(VolumeError(format!("secret \"{}\" not found", source.name))),
+                None => Err(MissingObject::Secret { name: source.name.clone() }.into()),
             };
         }
 
@@ -58,7 +58,7 @@ impl ProjectedVolume {
 
         let json = serde_json::to_value(source).unwrap_or_default();
         let kind = json.as_object().and_then(|all| all.keys().next()).cloned().unwrap_or_default();
-        Err(VolumeError(format!("projected volume source {kind} is not supported")))
+        Err(InvalidVolume::Projection { kind }.into())
     }
 }
 

@@ -1,7 +1,7 @@
 //! `persistentVolumeReclaimPolicy: Recycle`: empties a released volume for the next claim.
 
 use crate::nfs::Nfs;
-use crate::{VolumeError, VolumeHost};
+use crate::{HostError, InvalidVolume, VolumeError, VolumeHost};
 use k8s_openapi::api::core::v1::PersistentVolume;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,17 +17,13 @@ pub fn scrub(volume: &PersistentVolume, host: &VolumeHost) -> Result<(), VolumeE
         let dir = host.kubelet.remap(Path::new(&source.path));
         let mounted = raftsman_sys::mounts_below(&dir).map_err(|error| VolumeError::io(&dir, error))?;
         return match mounted.first() {
-            Some(mount_point) => Err(VolumeError(format!(
-                "cannot recycle {} because something else is mounted at {}: delete its contents manually, then remove the volume's spec.claimRef",
-                dir.display(),
-                mount_point.display()
-            ))),
+            Some(mount_point) => Err(HostError::ForeignMount { path: dir, mount_point: mount_point.clone() }.into()),
             None => remove_contents(&dir),
         };
     }
 
     let Some(source) = spec.nfs else {
-        return Err(VolumeError("a volume of this type cannot be recycled".to_owned()));
+        return Err(InvalidVolume::NotRecyclable.into());
     };
     let options = spec.mount_options.unwrap_or_default();
     let server = Nfs { server: source.server, path: source.path, read_only: false, options };
@@ -112,7 +108,7 @@ mod tests {
         let result = scrub(&volume.unwrap(), &host);
         umount2(&mount_point, MntFlags::MNT_DETACH).unwrap();
 
-        assert!(result.unwrap_err().0.contains("something else is mounted at"));
+        assert!(result.unwrap_err().to_string().contains("something else is mounted at"));
         assert!(other.path().join("kept").exists());
     }
 

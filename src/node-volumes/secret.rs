@@ -2,7 +2,7 @@
 
 use crate::content::{ContentBudget, project};
 use crate::empty_dir::ensure_tmpfs;
-use crate::{Content, Volume, VolumeContext, VolumeError, atomic_writer};
+use crate::{Content, MissingObject, Volume, VolumeContext, VolumeError, atomic_writer};
 use k8s_openapi::api::core::v1::{Secret, SecretVolumeSource};
 use raftsman_node_objects::cache::ObjectCache;
 use std::collections::BTreeMap;
@@ -28,7 +28,7 @@ impl Volume for SecretVolume {
                 project("secret", &bytes(secret), self.0.items.as_ref(), self.0.default_mode, optional, budget)
             }
             None if optional => Ok(Content::new()),
-            None => Err(VolumeError(format!("secret \"{name}\" not found"))),
+            None => Err(MissingObject::Secret { name: name.to_owned() }.into()),
         }
     }
 

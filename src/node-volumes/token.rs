@@ -2,7 +2,7 @@
 
 use crate::content::{clean_path, mode};
 use crate::credentials::TokenRequest;
-use crate::{Content, File, VolumeContext, VolumeError};
+use crate::{Content, File, NotIssued, NotReady, VolumeContext, VolumeError};
 use k8s_openapi::api::core::v1::{Pod, ServiceAccountTokenProjection};
 use raftsman_node_objects::pod::main_containers;
 
@@ -16,8 +16,8 @@ pub(crate) fn file(
 ) -> Result<Content, VolumeError> {
     let token = match context.tokens.tokens.get(&TokenRequest::from_projection(source)) {
         Some(Ok(token)) => token,
-        Some(Err(error)) => return Err(VolumeError(format!("failed to fetch token: {error}"))),
-        None => return Err(VolumeError("failed to fetch token: it was not requested".to_owned())),
+        Some(Err(message)) => return Err(NotReady::Token(NotIssued::RequestFailed { message: message.clone() }).into()),
+        None => return Err(NotReady::Token(NotIssued::NotRequested).into()),
     };
     Ok(Content::from([(clean_path(&source.path)?, credential_file(token.text.clone(), default, context))]))
 }

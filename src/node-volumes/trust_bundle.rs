@@ -1,7 +1,7 @@
 //! `clusterTrustBundle` of a projected volume.
 
 use crate::content::{clean_path, mode};
-use crate::{Content, File, VolumeError};
+use crate::{Content, File, MissingObject, VolumeError};
 use k8s_openapi::api::certificates::v1beta1::ClusterTrustBundle;
 use k8s_openapi::api::core::v1::ClusterTrustBundleProjection;
 use pem::{EncodeConfig, LineEnding, Pem};
@@ -29,12 +29,11 @@ pub(crate) fn file(
     let blocks = bundles.flat_map(|(_, bundle)| pem::parse_many(&bundle.spec.trust_bundle).unwrap_or_default());
     let anchors: BTreeSet<Vec<u8>> = blocks.map(Pem::into_contents).collect();
     if anchors.is_empty() && source.optional != Some(true) {
-        return Err(VolumeError(match (&source.name, source.signer_name.as_deref().unwrap_or_default()) {
-            (Some(name), _) => format!("clustertrustbundle {name:?} not found"),
-            (None, signer) => {
-                format!("no clustertrustbundle of signer {signer:?} matches the labelSelector; {{}} matches all")
-            }
-        }));
+        let missing = match &source.name {
+            Some(name) => MissingObject::TrustBundle { name: name.clone() },
+            None => MissingObject::TrustBundleOfSigner { signer: source.signer_name.clone().unwrap_or_default() },
+        };
+        return Err(missing.into());
     }
 
     let blocks: Vec<Pem> = anchors.into_iter().map(|der| Pem::new("CERTIFICATE", der)).collect();

@@ -1,7 +1,7 @@
 //! gRPC client for one device plugin.
 
-use crate::DeviceError;
 use crate::plugin::call_with_timeout;
+use crate::{DeviceError, PluginError};
 use raftsman_proto::device_plugin::device_plugin_client::DevicePluginClient;
 use raftsman_proto::device_plugin::{
     AllocateRequest, ContainerAllocateRequest, ContainerAllocateResponse, ContainerPreferredAllocationRequest,
@@ -26,14 +26,16 @@ pub(super) struct PluginClient {
 impl PluginClient {
     pub async fn connect(socket: &Path) -> Result<Self, DeviceError> {
         let endpoint = Endpoint::from_shared(format!("unix://{}", socket.display()));
-        let endpoint = endpoint.map_err(|error| DeviceError::io(socket, error))?.connect_timeout(CONNECT_TIMEOUT);
+        let endpoint = endpoint
+            .map_err(|source| PluginError::InvalidSocket { socket: socket.to_owned(), source })?
+            .connect_timeout(CONNECT_TIMEOUT);
 
         let deadline = Instant::now() + CONNECT_TIMEOUT;
         let channel = loop {
             match endpoint.connect().await {
                 Ok(channel) => break channel,
                 Err(_) if Instant::now() < deadline => sleep(CONNECT_RETRY_DELAY).await,
-                Err(error) => return Err(DeviceError::io(socket, format!("cannot connect to the plugin: {error}"))),
+                Err(error) => return Err(PluginError::Connect { socket: socket.to_owned(), source: error }.into()),
             }
         };
 
@@ -78,7 +80,7 @@ impl PluginClient {
         let mut client = self.client();
         let response = call_with_timeout("Allocate", client.allocate(request)).await?;
         let container = response.container_responses.into_iter().next();
-        container.ok_or_else(|| DeviceError("Allocate: the response lists no container".to_owned()))
+        container.ok_or(PluginError::EmptyAllocation.into())
     }
 
     pub async fn pre_start(&self, device_ids: Vec<String>) -> Result<(), DeviceError> {

@@ -4,7 +4,7 @@ use super::allocation::{Allocation, Candidates, Injection, extended_limits};
 use super::checkpoint::Checkpoint;
 use super::client::PluginClient;
 use super::inventory::{NumaNodes, Resource};
-use crate::DeviceError;
+use crate::{DeviceError, PluginError, UnreadableCheckpoint};
 use k8s_openapi::api::core::v1::{Container, Node, Pod};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use parking_lot::Mutex;
@@ -43,7 +43,7 @@ pub struct DevicePluginManager {
     /// Keeps an older checkpoint from overwriting a newer one.
     checkpoint_lock: Arc<tokio::sync::Mutex<()>>,
     /// Whether the checkpoint was loaded. If not, any device may be in use, so none is allocated.
-    loaded: Result<(), DeviceError>,
+    loaded: Result<(), UnreadableCheckpoint>,
 }
 
 fn describe(resource: &str, devices: &BTreeMap<String, NumaNodes>) -> Vec<DeviceInfo> {
@@ -61,7 +61,7 @@ impl DevicePluginManager {
     pub(crate) fn new(kubelet: &Path, boot: String) -> Self {
         let dir = kubelet.join(SOCKET_DIR);
         let checkpoint = Checkpoint::load(&dir, &boot);
-        let loaded = checkpoint.as_ref().map(|_| ()).map_err(DeviceError::clone);
+        let loaded = checkpoint.as_ref().map(|_| ()).map_err(UnreadableCheckpoint::clone);
         let Checkpoint { resources, allocations, .. } = checkpoint.unwrap_or_default();
         let resources = resources.into_iter().map(|name| (name, Resource::default())).collect();
 
@@ -138,7 +138,10 @@ impl DevicePluginManager {
                 ..Allocation::default()
             };
             let prepared = self.prepare_resource(request, count).await;
-            injections.push(prepared.map_err(|error| DeviceError(format!("device plugin for {resource}: {error}")))?);
+            injections.push(
+                prepared
+                    .map_err(|error| DeviceError::Resource { resource: resource.clone(), source: Box::new(error) })?,
+            );
         }
 
         Ok(injections)
@@ -162,7 +165,7 @@ impl DevicePluginManager {
         let state = self.state.lock();
         let connection = state.resources.get(resource).and_then(|resource| resource.connection.as_ref());
         let client = connection.map(|connection| connection.client.clone());
-        client.ok_or_else(|| DeviceError("not registered; check its pod on this node".to_owned()))
+        client.ok_or(PluginError::ResourceNotRegistered.into())
     }
 
     async fn allocate(&self, mut allocation: Allocation, count: usize) -> Result<Allocation, DeviceError> {
@@ -178,10 +181,7 @@ impl DevicePluginManager {
 
         let available = candidates.all();
         if available.len() < count {
-            let available = available.len();
-            return Err(DeviceError(format!(
-                "too few healthy devices are free: requested {count}, available {available}"
-            )));
+            return Err(DeviceError::TooFewDevices { requested: count, available: available.len() });
         }
 
         let preferred = match candidates.reused.len() < count {

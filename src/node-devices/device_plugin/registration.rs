@@ -3,7 +3,7 @@
 use super::client::PluginClient;
 use super::inventory::{Connection, Resource};
 use super::manager::DevicePluginManager;
-use crate::{DeviceError, socket};
+use crate::{DeviceError, PluginError, socket};
 use raftsman_proto::device_plugin::registration_server::{Registration, RegistrationServer};
 use raftsman_proto::device_plugin::{Empty, RegisterRequest};
 use raftsman_proto::registration::PluginInfo;
@@ -22,10 +22,10 @@ const API_VERSION: &str = "v1beta1";
 
 fn validate(resource: &str, versions: &[String]) -> Result<(), DeviceError> {
     if !versions.iter().any(|version| version == API_VERSION) {
-        return Err(DeviceError(format!("the plugin serves {versions:?}: this node needs {API_VERSION}")));
+        return Err(PluginError::PluginVersions { versions: versions.to_vec(), required: API_VERSION }.into());
     }
     if !is_extended_resource(resource) {
-        return Err(DeviceError(format!("resource name {resource:?} is not DOMAIN/NAME outside kubernetes.io")));
+        return Err(PluginError::InvalidResourceName { resource: resource.to_owned() }.into());
     }
     Ok(())
 }
@@ -39,7 +39,7 @@ impl RegistrationService {
         let endpoint = Path::new(&request.endpoint);
         let is_inside = endpoint.components().all(|part| matches!(part, Component::Normal(_) | Component::CurDir));
         if request.endpoint.is_empty() || !is_inside {
-            return Err(DeviceError(format!("endpoint {endpoint:?} is not the name of a socket in {}", dir.display())));
+            return Err(PluginError::InvalidEndpoint { endpoint: endpoint.to_owned(), dir: dir.clone() }.into());
         }
         self.0.connect(&request.resource_name, &dir.join(endpoint), None).await
     }
@@ -51,7 +51,7 @@ impl Registration for RegistrationService {
         let request = request.into_inner();
         if let Err(error) = self.connect(&request).await {
             tracing::warn!(resource = ?request.resource_name, %error, "failed to register device plugin");
-            return Err(Status::failed_precondition(error.0));
+            return Err(Status::failed_precondition(error.to_string()));
         }
         Ok(Response::new(Empty {}))
     }

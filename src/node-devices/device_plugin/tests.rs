@@ -160,7 +160,7 @@ impl Fixture {
     /// Returns the IDs that the container gets.
     async fn prepare_in(&self, uid: &str, pod: &Pod, name: &str) -> Result<String, String> {
         let (_, container) = Containers::find(pod, name).unwrap();
-        let injections = self.manager.prepare(uid, pod, container).await.map_err(|error| error.0)?;
+        let injections = self.manager.prepare(uid, pod, container).await.map_err(|error| error.to_string())?;
         Ok(injections.iter().map(|injection| injection.env["GPUS"].as_str()).collect())
     }
 

@@ -1,6 +1,6 @@
 //! The downward API: a pod's own fields and resources as text.
 
-use super::{SpecError, resources};
+use super::resources;
 use k8s_openapi::api::core::v1::{Container, Pod, ResourceFieldSelector};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity as ApiQuantity;
 use raftsman_apimachinery::quantity::Quantity;
@@ -8,6 +8,19 @@ use raftsman_apimachinery::quote::quote;
 use raftsman_config::PerFamily;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+
+/// A `fieldRef` or `resourceFieldRef` selects nothing that the downward API provides.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum DownwardError {
+    #[error("unsupported fieldPath: {path}")]
+    UnsupportedField { path: String },
+    #[error("resourceFieldRef: container {name:?} not found")]
+    UnknownContainer { name: String },
+    #[error("resourceFieldRef: divisor {divisor:?} is not a valid quantity")]
+    InvalidDivisor { divisor: String },
+    #[error("resourceFieldRef: resource {resource:?} is not supported")]
+    UnsupportedResource { resource: String },
+}
 
 /// Node and runtime values that the downward API exposes but the Pod object does not contain.
 #[derive(Debug, Clone, PartialEq)]
@@ -26,7 +39,7 @@ pub struct DownwardInfo {
 ///
 /// # Errors
 /// An unsupported field path.
-pub fn field(pod: &Pod, path: &str, info: &DownwardInfo) -> Result<String, SpecError> {
+pub fn field(pod: &Pod, path: &str, info: &DownwardInfo) -> Result<String, DownwardError> {
     let metadata = &pod.metadata;
     let spec = pod.spec.as_ref();
 
@@ -55,8 +68,8 @@ pub fn field(pod: &Pod, path: &str, info: &DownwardInfo) -> Result<String, SpecE
     })
 }
 
-fn unsupported(path: &str) -> SpecError {
-    SpecError(format!("unsupported fieldPath: {path}"))
+fn unsupported(path: &str) -> DownwardError {
+    DownwardError::UnsupportedField { path: path.to_owned() }
 }
 
 fn subscript(path: &str) -> Option<(&str, &str)> {
@@ -80,7 +93,7 @@ pub fn resource_field(
     default_container: Option<&Container>,
     selector: &ResourceFieldSelector,
     info: &DownwardInfo,
-) -> Result<String, SpecError> {
+) -> Result<String, DownwardError> {
     let spec = pod.spec.as_ref();
     let init = spec.and_then(|spec| spec.init_containers.as_deref()).unwrap_or_default();
     let main = spec.map(|spec| spec.containers.as_slice()).unwrap_or_default();
@@ -90,14 +103,13 @@ pub fn resource_field(
     };
     let container = container.ok_or_else(|| {
         let name = selector.container_name.as_deref().unwrap_or_default();
-        SpecError(format!("resourceFieldRef: container {name:?} not found"))
+        DownwardError::UnknownContainer { name: name.to_owned() }
     })?;
 
     let divisor: Quantity = match &selector.divisor {
-        Some(divisor) if divisor.0 != "0" && !divisor.0.is_empty() => divisor
-            .0
-            .parse()
-            .map_err(|_| SpecError(format!("resourceFieldRef: divisor {:?} is not a valid quantity", divisor.0)))?,
+        Some(divisor) if divisor.0 != "0" && !divisor.0.is_empty() => {
+            divisor.0.parse().map_err(|_| DownwardError::InvalidDivisor { divisor: divisor.0.clone() })?
+        }
         _ => Quantity::from_units(1),
     };
 
@@ -126,7 +138,7 @@ pub fn resource_field(
             Some((kind @ ("limits" | "requests"), name)) if name.starts_with("hugepages-") => {
                 declared(kind, name).unwrap_or(0)
             }
-            _ => return Err(SpecError(format!("resourceFieldRef: resource {other:?} is not supported"))),
+            _ => return Err(DownwardError::UnsupportedResource { resource: other.to_owned() }),
         },
     };
 

@@ -1,16 +1,21 @@
 //! `$(VAR)` in commands, arguments and values (core/v1 `Container.command`).
 
-use super::SpecError;
-
 /// The kernel's limit on the total size of arguments and environment (execve(2)).
 pub const MAX_ARG_BYTES: usize = 6 << 20;
+
+/// The expanded text exceeds its limit.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("too long after expanding $(...) references: the limit is {limit} bytes")]
+pub struct ExpansionTooLong {
+    pub limit: usize,
+}
 
 /// Replaces `$(NAME)` with `value(NAME)`. Unknown names are left as they are, and `$$` becomes `$`.
 ///
 /// # Errors
 ///
 /// The result exceeds `limit` bytes. Variables that each refer to the previous one twice grow exponentially.
-pub fn expand(text: &str, limit: usize, value: impl Fn(&str) -> Option<String>) -> Result<String, SpecError> {
+pub fn expand(text: &str, limit: usize, value: impl Fn(&str) -> Option<String>) -> Result<String, ExpansionTooLong> {
     let mut out = String::new();
     let mut rest = text;
     // Searching again after each unclosed `$(` would take quadratic time.
@@ -49,9 +54,8 @@ pub fn expand(text: &str, limit: usize, value: impl Fn(&str) -> Option<String>) 
     Ok(out)
 }
 
-fn check_length(length: usize, limit: usize) -> Result<(), SpecError> {
-    let text = || format!("too long after expanding $(...) references: the limit is {limit} bytes");
-    if length > limit { Err(SpecError(text())) } else { Ok(()) }
+fn check_length(length: usize, limit: usize) -> Result<(), ExpansionTooLong> {
+    if length > limit { Err(ExpansionTooLong { limit }) } else { Ok(()) }
 }
 
 #[cfg(test)]

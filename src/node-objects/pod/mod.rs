@@ -11,12 +11,7 @@ mod source;
 mod tests;
 
 pub use containers::{ContainerKind, Containers, main_containers, normalize_pod};
-pub use downward::{DownwardInfo, field, resource_field};
-pub use expand::{MAX_ARG_BYTES, expand};
+pub use downward::{DownwardError, DownwardInfo, field, resource_field};
+pub use expand::{ExpansionTooLong, MAX_ARG_BYTES, expand};
 pub use progress::{has_started, is_terminal};
 pub use source::{MIRROR_ANNOTATION, SOURCE_ANNOTATION, is_static};
-
-/// The pod's configuration cannot be resolved (`CreateContainerConfigError`).
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct SpecError(pub String);

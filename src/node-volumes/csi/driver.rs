@@ -1,7 +1,7 @@
 //! Client for one CSI driver's Node service.
 
 use super::volume::{CsiVolume, Expansion, StringMap};
-use crate::VolumeError;
+use crate::{CsiError, VolumeError};
 use raftsman_proto::csi::node_client::NodeClient;
 use raftsman_proto::csi::node_service_capability::{Type, rpc};
 use raftsman_proto::csi::{
@@ -47,8 +47,8 @@ pub struct Driver {
     channel: Channel,
 }
 
-fn rpc_error(status: &Status) -> VolumeError {
-    VolumeError(format!("rpc error: code = {:?} desc = {}", status.code(), status.message()))
+fn rpc_error(status: Status) -> VolumeError {
+    CsiError::Call(Box::new(status)).into()
 }
 
 async fn with_timeout<T>(
@@ -57,12 +57,12 @@ async fn with_timeout<T>(
 ) -> Result<Result<T, Status>, VolumeError> {
     match tokio::time::timeout(limit, call).await {
         Ok(response) => Ok(response.map(Response::into_inner)),
-        Err(_) => Err(VolumeError(format!("the driver did not respond within {limit:?}"))),
+        Err(_) => Err(CsiError::CallTimeout { limit }.into()),
     }
 }
 
 async fn call_driver<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, VolumeError> {
-    with_timeout(CALL_TIMEOUT, call).await?.map_err(|status| rpc_error(&status))
+    with_timeout(CALL_TIMEOUT, call).await?.map_err(rpc_error)
 }
 
 /// For teardown calls, where `NotFound` counts as success.
@@ -70,7 +70,7 @@ async fn call_ignoring_not_found<T>(
     call: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<(), VolumeError> {
     match with_timeout(CALL_TIMEOUT, call).await? {
-        Err(status) if status.code() != Code::NotFound => Err(rpc_error(&status)),
+        Err(status) if status.code() != Code::NotFound => Err(rpc_error(status)),
         _ => Ok(()),
     }
 }
@@ -78,7 +78,7 @@ async fn call_ignoring_not_found<T>(
 /// Creates a channel that connects lazily, and reconnects after the driver restarts.
 pub(super) fn channel(socket: &Path) -> Result<Channel, VolumeError> {
     let endpoint = Endpoint::from_shared(format!("unix://{}", socket.display()));
-    let endpoint = endpoint.map_err(|error| VolumeError::io(socket, error))?;
+    let endpoint = endpoint.map_err(|source| CsiError::InvalidSocket { socket: socket.to_owned(), source })?;
     Ok(endpoint.connect_timeout(INFO_TIMEOUT).connect_lazy())
 }
 
@@ -97,14 +97,14 @@ impl Driver {
         let mut client = NodeClient::new(channel.clone());
 
         let info = with_timeout(INFO_TIMEOUT, client.node_get_info(NodeGetInfoRequest {})).await?;
-        let info = info.map_err(|status| rpc_error(&status))?;
+        let info = info.map_err(rpc_error)?;
         if info.node_id.is_empty() {
-            return Err(VolumeError(format!("driver {name} returned an empty node ID")));
+            return Err(CsiError::EmptyNodeId { driver: name.to_owned() }.into());
         }
 
         let response = with_timeout(INFO_TIMEOUT, client.node_get_capabilities(NodeGetCapabilitiesRequest {})).await?;
         let mut capabilities = NodeCapabilities::default();
-        for capability in response.map_err(|status| rpc_error(&status))?.capabilities {
+        for capability in response.map_err(rpc_error)?.capabilities {
             let Some(Type::Rpc(rpc)) = capability.r#type else { continue };
             match rpc::Type::try_from(rpc.r#type) {
                 Ok(rpc::Type::StageUnstageVolume) => capabilities.stage_unstage = true,
@@ -135,7 +135,7 @@ impl Driver {
     /// The call failed or timed out.
     pub async fn fetch_max_volumes(&self) -> Result<i64, VolumeError> {
         let info = with_timeout(INFO_TIMEOUT, self.client().node_get_info(NodeGetInfoRequest {})).await?;
-        info.map(|info| info.max_volumes_per_node).map_err(|status| rpc_error(&status))
+        info.map(|info| info.max_volumes_per_node).map_err(rpc_error)
     }
 
     /// Returns a copy with a freshly fetched volume limit.

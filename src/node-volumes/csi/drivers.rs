@@ -4,7 +4,7 @@ use super::driver::Driver;
 use super::fencing::ReportSerials;
 use super::record::Records;
 use super::volume::{CsiVolume, StringMap};
-use crate::VolumeError;
+use crate::{CsiError, VolumeError};
 use k8s_openapi::api::storage::v1::{CSINode, CSINodeDriver, CSINodeSpec, VolumeNodeResources};
 use parking_lot::{Mutex, RwLock};
 use raftsman_node_host::KubeletDir;
@@ -98,7 +98,7 @@ impl CsiDrivers {
     /// Looks up a driver, first waiting for the initial scan.
     pub(super) async fn find(&self, name: &str) -> Result<Arc<Driver>, VolumeError> {
         self.wait_for_initial_scan().await;
-        let missing = || VolumeError(format!("driver name {name} not found in the list of registered CSI drivers"));
+        let missing = || CsiError::NotRegistered { driver: name.to_owned() }.into();
         self.get(name).ok_or_else(missing)
     }
 

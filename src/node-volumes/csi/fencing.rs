@@ -24,7 +24,7 @@ use super::file_system;
 use super::file_system::FileSystem;
 use super::record::Record;
 use super::volume::CsiVolume;
-use crate::VolumeError;
+use crate::{CsiError, FencingError, VolumeError};
 use k8s_openapi::api::core::v1::Node;
 use raftsman_api::fencing::VolumeFencingReport;
 use raftsman_runtime::interface::{Pods, RuntimeError};
@@ -79,17 +79,6 @@ impl Default for ReportSerials {
     }
 }
 
-fn runtime_error(error: RuntimeError) -> VolumeError {
-    VolumeError(error.to_string())
-}
-
-fn shut_down_error() -> VolumeError {
-    VolumeError(
-        "the file system was shut down when the node's fencing lease expired; the pods that used it must end first"
-            .to_owned(),
-    )
-}
-
 fn is_fencing(record: &Record) -> bool {
     record.fencing.as_ref().is_some_and(FencingState::is_fencing)
 }
@@ -102,8 +91,8 @@ async fn access<T: Send + 'static>(
     let work = try_catch_blocking(move || work(&target).map_err(|error| VolumeError::io(&target, error)));
     match tokio::time::timeout(FILE_SYSTEM_TIMEOUT, work).await {
         Ok(Ok(result)) => result,
-        Ok(Err(panic)) => Err(VolumeError(panic.record("pod-worker", "accessing a fenced volume").to_string())),
-        Err(_) => Err(VolumeError("the volume's file system does not respond".to_owned())),
+        Ok(Err(panic)) => Err(panic.record("pod-worker", "accessing a fenced volume").into()),
+        Err(_) => Err(FencingError::Unresponsive.into()),
     }
 }
 
@@ -145,7 +134,7 @@ impl CsiDrivers {
         let is_current = |stored: &u64| (serial..=self.serials.current.load(SeqCst)).contains(stored);
         let is_stored = matches!(tokio::time::timeout(REPORT_TIMEOUT, stored.wait_for(is_current)).await, Ok(Ok(_)));
         if !is_stored {
-            return Err(VolumeError("the masters have not confirmed the node's report on fenced volumes".to_owned()));
+            return Err(FencingError::ReportUnconfirmed.into());
         }
         Ok(())
     }
@@ -159,9 +148,8 @@ impl CsiDrivers {
     /// The current epoch, if a leader has granted the pod in it.
     fn granted_epoch(&self, fencing: &PodFencing) -> Result<Epoch, VolumeError> {
         let lease = self.lease(fencing.pods.as_ref());
-        let number = fencing.granted_epoch.filter(|epoch| Some(*epoch) == lease.epoch).ok_or_else(|| {
-            VolumeError("the volume may have moved to another node; waiting for a leader's fencing grant".to_owned())
-        })?;
+        let number =
+            fencing.granted_epoch.filter(|epoch| Some(*epoch) == lease.epoch).ok_or(FencingError::NotGranted)?;
         Ok(Epoch { boot_id: lease.boot_id, number })
     }
 
@@ -195,7 +183,7 @@ impl CsiDrivers {
         let all: Vec<FencingState> = users.iter().filter_map(|(_, user)| user.fencing.clone()).collect();
 
         match plan_mount(own, fencing.is_fenced, &all, &self.lease(fencing.pods.as_ref())) {
-            MountPlan::Blocked => Err(shut_down_error()),
+            MountPlan::Blocked => Err(FencingError::ShutDownInUse.into()),
             MountPlan::Keep(state) => self.set_state(uid, record, Some(state)),
             MountPlan::Fenced => {
                 self.granted_epoch(fencing)?;
@@ -213,11 +201,9 @@ impl CsiDrivers {
 
     /// Fails unless the driver may be called for a volume that the pod has mounted. The caller holds the volume's lock.
     pub(super) fn check_mounted(&self, uid: &str, volume: &str, pods: &dyn Pods) -> Result<(), VolumeError> {
-        let record = self.record(uid, volume).ok_or_else(|| VolumeError("the volume is not mounted".to_owned()))?;
+        let record = self.record(uid, volume).ok_or(CsiError::NotMounted)?;
         match record.fencing {
-            Some(state) if !state.allows_calls(&self.lease(pods)) => {
-                Err(VolumeError("the volume is not fenced under the node's current lease".to_owned()))
-            }
+            Some(state) if !state.allows_calls(&self.lease(pods)) => Err(FencingError::NotUnderCurrentLease.into()),
             _ => Ok(()),
         }
     }
@@ -245,7 +231,7 @@ impl CsiDrivers {
                 _ => self
                     .fence_volume(uid, &record, fencing)
                     .await
-                    .map_err(|error| VolumeError(format!("failed to fence volume {:?}: {error}", record.volume)))?,
+                    .map_err(|error| VolumeError::Fence { volume: record.volume.clone(), source: Box::new(error) })?,
             };
             outcomes.push((record.volume, outcome));
         }
@@ -279,13 +265,13 @@ impl CsiDrivers {
                         self.set_state(uid, record, Some(FencingState::Reported(epoch)))?;
                         return Ok(FencingOutcome::Fenced);
                     }
-                    Ok(false) => return Err(VolumeError("the node's fencing lease has expired".to_owned())),
+                    Ok(false) => return Err(FencingError::LeaseExpired.into()),
                     // The supervisor has changed nothing. It may be of an earlier version.
                     Err(RuntimeError::Invalid(error)) => {
                         self.set_state(uid, record, record.fencing.clone())?;
                         format!("its pod's supervisor rejected it: {error}")
                     }
-                    Err(error) => return Err(runtime_error(error)),
+                    Err(error) => return Err(error.into()),
                 }
             }
         };
@@ -391,7 +377,7 @@ impl CsiDrivers {
 
         for (uid, record) in fencing {
             if !self.unregister(uid, record, pods).await? {
-                return Err(shut_down_error());
+                return Err(FencingError::ShutDownInUse.into());
             }
             self.set_state(uid, record, Some(FencingState::Excluded(reason.to_owned())))?;
         }
@@ -416,7 +402,7 @@ impl CsiDrivers {
             Some(state) if state.epoch(&lease).is_some() => {
                 let target = self.kubelet.remap(&record.target_path);
                 let mount_point = file_system::resolve(&target).map_err(|error| VolumeError::io(&target, error))?;
-                pods.unfence_volume(uid, &mount_point).await.map_err(runtime_error)
+                pods.unfence_volume(uid, &mount_point).await.map_err(VolumeError::Runtime)
             }
             _ => Ok(true),
         }

@@ -4,7 +4,7 @@ use super::drivers::CsiDrivers;
 use super::mounting::CsiPaths;
 use super::volume::CsiVolume;
 use crate::credentials::IssuedCredentials;
-use crate::{VolumeError, claim};
+use crate::{CsiError, VolumeError, claim};
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::RwLock;
 use raftsman_node_objects::cache::ObjectCache;
@@ -71,7 +71,7 @@ async fn expand(
     volume: &CsiVolume,
     pod: &Pod,
 ) -> Result<VolumeReport, VolumeError> {
-    let expansion = volume.expansion.clone().ok_or_else(|| VolumeError("no expansion is pending".to_owned()))?;
+    let expansion = volume.expansion.clone().ok_or(CsiError::NoExpansionPending)?;
     let driver = drivers.find(&volume.driver).await?;
 
     if driver.capabilities.expand_volume {

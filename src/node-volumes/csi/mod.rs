@@ -6,6 +6,7 @@
 
 mod driver;
 mod drivers;
+mod error;
 mod fencing;
 mod fencing_state;
 mod file_system;
@@ -20,6 +21,7 @@ mod volume;
 mod volume_limits;
 
 pub use drivers::CsiDrivers;
+pub use error::{CsiError, FencingError};
 pub use fencing::{FencingOutcome, PodFencing};
 pub use maintenance::maintain_volumes;
 pub use registration::PluginHandler;

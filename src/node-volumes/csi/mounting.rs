@@ -6,7 +6,7 @@ use super::fencing::PodFencing;
 use super::record::Record;
 use super::volume::{CsiVolume, StringMap, sha256_hex};
 use crate::blocking::block_on;
-use crate::{Content, Volume, VolumeContext, VolumeError};
+use crate::{Content, CsiError, Volume, VolumeContext, VolumeError};
 use raftsman_node_host::DEFAULT_KUBELET_DIR;
 use raftsman_node_objects::time::retry_delay;
 use raftsman_util::task;
@@ -65,7 +65,7 @@ fn remove_mount_point(path: &Path) -> Result<(), VolumeError> {
 
 impl Volume for CsiVolume {
     fn set_up(&self, context: &VolumeContext, _content: &Content) -> Result<PathBuf, VolumeError> {
-        let fencing = context.fencing.as_ref().ok_or_else(|| VolumeError("a refresh mounts no volume".to_owned()))?;
+        let fencing = context.fencing.as_ref().ok_or(CsiError::MountDuringRefresh)?;
         block_on(context.host.drivers.mount(self, context, fencing))
     }
 
@@ -135,8 +135,8 @@ impl CsiDrivers {
         let mut result = Ok(());
         for record in self.records.for_pod(uid) {
             if let Err(error) = self.tear_down_volume(uid, &record).await {
-                let message = format!("UnmountVolume.TearDown failed for volume {:?} : {error}", record.volume);
-                result = result.and(Err(VolumeError(message)));
+                let error = VolumeError::TearDown { volume: record.volume, source: Box::new(error) };
+                result = result.and(Err(error));
             }
         }
         result

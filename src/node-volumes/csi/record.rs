@@ -55,7 +55,7 @@ impl Records {
     pub fn save(&self, uid: &str, record: &Record) -> Result<(), VolumeError> {
         let dir = self.record_dir(uid, &record.volume);
         let failed = |error: std::io::Error| VolumeError::io(&dir, error);
-        let json = serde_json::to_vec(record).map_err(|error| VolumeError::io(&dir, error))?;
+        let json = serde_json::to_vec(record).map_err(|error| failed(error.into()))?;
         if fs::read(dir.join(RECORD_FILE)).is_ok_and(|existing| existing == json) {
             return Ok(());
         }

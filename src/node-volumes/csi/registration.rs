@@ -3,7 +3,7 @@
 
 use super::driver::{Driver, channel};
 use super::drivers::CsiDrivers;
-use crate::VolumeError;
+use crate::{CsiError, VolumeError};
 use raftsman_node_objects::time::retry_delay;
 use raftsman_proto::registration::registration_client::RegistrationClient;
 use raftsman_proto::registration::{InfoRequest, PluginInfo, RegistrationStatus};
@@ -120,9 +120,8 @@ impl CsiDrivers {
                 let others = Arc::clone(&others);
                 registrations.spawn_boxed(async move {
                     let result = try_catch_async(drivers.register(&socket.0, others.as_ref(), failures == 0)).await;
-                    let result = result.unwrap_or_else(|panic| {
-                        Err(VolumeError(panic.record("node", "registering a plugin").to_string()))
-                    });
+                    let result =
+                        result.unwrap_or_else(|panic| Err(panic.record("node", "registering a plugin").into()));
                     (socket, failures, result)
                 });
             }
@@ -177,25 +176,22 @@ impl CsiDrivers {
         is_first_attempt: bool,
     ) -> Result<Plugin, VolumeError> {
         let mut registrar = RegistrationClient::new(channel(socket)?);
-        let timed_out = |_| VolumeError(format!("the plugin did not respond within {REGISTRATION_TIMEOUT:?}"));
-        let rpc_error = |status: tonic::Status| VolumeError(status.message().to_owned());
+        let timed_out = |_| CsiError::RegistrarTimeout { limit: REGISTRATION_TIMEOUT };
+        let rpc_error = |status: tonic::Status| CsiError::Registrar(Box::new(status));
         let info = timeout(REGISTRATION_TIMEOUT, registrar.get_info(InfoRequest {})).await.map_err(timed_out)?;
         let info = info.map_err(rpc_error)?.into_inner();
 
         let is_supported =
             info.supported_versions.iter().any(|version| version.trim_start_matches('v').starts_with("1."));
         let endpoint = if info.endpoint.is_empty() { socket.to_owned() } else { PathBuf::from(&info.endpoint) };
-        let driver = if others.handles(&info.r#type) {
+        let driver: Result<Plugin, VolumeError> = if others.handles(&info.r#type) {
             let registered = others.register(socket, &info, &self.kubelet.remap(&endpoint)).await;
-            registered.map(|()| Plugin::Other(info.name.clone())).map_err(|error| VolumeError(error.to_string()))
+            registered.map(|()| Plugin::Other(info.name.clone())).map_err(|error| CsiError::Handler(error).into())
         } else if info.r#type != "CSIPlugin" {
-            Err(VolumeError(format!("plugins of type {:?} are not supported by this node", info.r#type)))
+            Err(CsiError::UnsupportedPlugin { plugin_type: info.r#type.clone() }.into())
         } else if !is_supported {
-            let versions = &info.supported_versions;
-            Err(VolumeError(format!(
-                "driver {:?} supports CSI versions {versions:?}, but this node requires version 1",
-                info.name
-            )))
+            let versions = info.supported_versions.clone();
+            Err(CsiError::UnsupportedVersions { driver: info.name.clone(), versions }.into())
         } else {
             Driver::connect(&info.name, &self.kubelet.remap(&endpoint)).await.map(Plugin::Csi)
         };

@@ -1,8 +1,8 @@
 //! Pure resolution of API objects into the parameters of the CSI calls for a volume.
 
 use super::driver::NodeCapabilities;
-use crate::VolumeError;
 use crate::credentials::{IssuedCredentials, TokenRequest};
+use crate::{InvalidVolume, MissingObject, NotIssued, NotReady, VolumeError};
 use k8s_openapi::api::core::v1::{CSIVolumeSource, PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::CSIDriverSpec;
 use raftsman_api::fencing::fences_volumes;
@@ -68,7 +68,8 @@ fn map_or_default(all: Option<&StringMap>) -> StringMap {
 
 fn secret(cache: &ObjectCache, namespace: &str, name: &str) -> Result<StringMap, VolumeError> {
     let stored = cache.secret(namespace, name);
-    let stored = stored.ok_or_else(|| VolumeError(format!("secret \"{namespace}/{name}\" of the volume not found")))?;
+    let stored =
+        stored.ok_or_else(|| MissingObject::DriverSecret { namespace: namespace.to_owned(), name: name.to_owned() })?;
     let text = |(key, value): (&String, &k8s_openapi::ByteString)| {
         (key.clone(), String::from_utf8_lossy(&value.0).into_owned())
     };
@@ -118,12 +119,13 @@ impl CsiVolume {
         let publish_context = match cache.attachment(&name).and_then(|attachment| attachment.status.as_ref()) {
             Some(status) if status.attached => map_or_default(status.attachment_metadata.as_ref()),
             _ if driver_spec.attach_required == Some(false) => StringMap::new(),
-            Some(status) => {
-                let reason = status.attach_error.as_ref().and_then(|error| error.message.clone());
-                let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
-                return Err(VolumeError(format!("volume {name:?} is not attached to this node yet{reason}")));
+            status => {
+                let error = match status.and_then(|status| status.attach_error.as_ref()?.message.clone()) {
+                    Some(message) => NotReady::AttachFailed { attachment: name, message },
+                    None => NotReady::Unattached { attachment: name },
+                };
+                return Err(error.into());
             }
-            None => return Err(VolumeError(format!("volume {name:?} is not attached to this node yet"))),
         };
 
         let secrets = |reference: &Option<k8s_openapi::api::core::v1::SecretReference>| match reference {
@@ -164,10 +166,7 @@ impl CsiVolume {
         let driver_spec = driver_spec(cache, &source.driver);
         let modes = driver_spec.volume_lifecycle_modes.as_deref().unwrap_or_default();
         if !modes.iter().any(|mode| mode == "Ephemeral") {
-            let driver = &source.driver;
-            return Err(VolumeError(format!(
-                "volume mode \"Ephemeral\" not supported by driver {driver} (only supports {modes:?}): see its CSIDriver object"
-            )));
+            return Err(InvalidVolume::EphemeralMode { driver: source.driver.clone(), modes: modes.to_vec() }.into());
         }
 
         let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
@@ -274,9 +273,11 @@ impl CsiVolume {
         for token_request in Self::token_requests(&self.driver_spec) {
             let token = match tokens.tokens.get(&token_request) {
                 Some(Ok(token)) => token,
-                Some(Err(error)) => return Err(VolumeError(format!("failed to fetch token for the driver: {error}"))),
+                Some(Err(message)) => {
+                    return Err(NotReady::DriverToken(NotIssued::RequestFailed { message: message.clone() }).into());
+                }
                 None => {
-                    return Err(VolumeError("failed to fetch token for the driver: it was not requested".to_owned()));
+                    return Err(NotReady::DriverToken(NotIssued::NotRequested).into());
                 }
             };
             let expires_at = raftsman_apimachinery::time::format_seconds(token.expires_at);

@@ -44,7 +44,7 @@ fn mount(root: &std::path::Path, binding: &Value, volumes: Value, uid: &str) -> 
     let pod_dir = root.join("pods").join(uid);
     set_up(&pod, &downward_info(), &pod_dir, &host(root), &cache, &IssuedCredentials::default(), &unfenced())
         .map(drop)
-        .map_err(|error| error.0)
+        .map_err(|error| error.to_string())
 }
 
 #[test]
@@ -192,8 +192,8 @@ fn a_directory_that_disappears_under_its_pod_is_lost() {
     directories.mounted.lock().insert(("a".to_owned(), volume_dir.clone()));
 
     std::fs::create_dir(&volume_dir).unwrap();
-    assert_eq!(directories.check_still_exists("a", &volume_dir), Ok(()));
-    assert_eq!(directories.check_still_exists("a", &dir.path().join("host-path")), Ok(()));
+    directories.check_still_exists("a", &volume_dir).unwrap();
+    directories.check_still_exists("a", &dir.path().join("host-path")).unwrap();
 
     std::fs::remove_dir(&volume_dir).unwrap();
     assert!(directories.check_still_exists("a", &volume_dir).is_err());

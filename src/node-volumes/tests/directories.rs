@@ -49,7 +49,7 @@ impl Fixture {
 
     fn delete(&self) -> Vec<Result<Deletion, String>> {
         let outcomes = self.host.delete_ordered(&self.cache, "n1").into_iter();
-        outcomes.map(|(_, outcome)| outcome.map_err(|error| error.0)).collect()
+        outcomes.map(|(_, outcome)| outcome.map_err(|error| error.to_string())).collect()
     }
 
     fn assert_kept(&self, reason: &str) {

@@ -28,7 +28,7 @@ fn a_tenant_cannot_multiply_a_value_in_volumes() {
 
     let items = names.map(|name| json!({"key": "key", "path": name}));
     for excessive in [json!(volumes), json!([{"name": "a", "configMap": {"name": "map", "items": items}}])] {
-        assert!(project(excessive).unwrap_err().0.contains("may mount 4 MiB"));
+        assert!(project(excessive).unwrap_err().to_string().contains("may mount 4 MiB"));
     }
 }
 

@@ -174,7 +174,7 @@ fn items_choose_keys_and_paths() {
             &unfenced(),
         )
         .unwrap_err()
-        .0;
+        .to_string();
         assert!(
             error.starts_with("MountVolume.SetUp failed for volume \"v\" : ") && error.contains(expected),
             "{error}"
@@ -210,7 +210,7 @@ fn errors_name_missing_or_unsupported_source() {
             &unfenced(),
         )
         .unwrap_err()
-        .0;
+        .to_string();
         assert!(error.ends_with(expected) || error.contains(expected), "{error}");
     }
 
@@ -305,7 +305,7 @@ fn sub_paths_stay_inside() {
     assert_eq!(read(&good[0].source.join("file")), "x");
 
     for bad in ["../x", "out", "out/x", "$(N)/deep"] {
-        let error = mount(bad).unwrap_err().0;
+        let error = mount(bad).unwrap_err().to_string();
         assert!(error.starts_with("failed to prepare subPath"), "{bad}: {error}");
     }
     assert!(!Path::new("/etc/x").exists());
@@ -390,7 +390,7 @@ fn claim_resolves_to_its_volume() {
     let resolve = |cache: &RwLock<ObjectCache>| {
         set_up(&pod, &downward_info(), dir.path(), &host(dir.path()), cache, &IssuedCredentials::default(), &unfenced())
             .map(|paths| paths["d"].clone())
-            .map_err(|error| error.0)
+            .map_err(|error| error.to_string())
     };
 
     let cache = RwLock::default();
@@ -555,8 +555,8 @@ fn token_file_is_restricted_to_pod_user_and_group() {
         mutable.spec.as_mut().unwrap().security_context = Some(serde_json::from_value(context).unwrap());
         let dir = dir.path().join(uid);
         let cache = RwLock::default();
-        let paths =
-            set_up(&pod, &downward_info(), &dir, &host(&dir), &cache, tokens, &unfenced()).map_err(|error| error.0)?;
+        let paths = set_up(&pod, &downward_info(), &dir, &host(&dir), &cache, tokens, &unfenced())
+            .map_err(|error| error.to_string())?;
 
         let file = paths["v"].join("deep/token");
         let stat = fs::metadata(&file).unwrap();

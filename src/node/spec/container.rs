@@ -1,9 +1,10 @@
 //! Builds the runtime spec for one attempt of a container.
 
 use super::Environment;
+use super::error::{InvalidSpec, SpecError};
 use super::security::security;
 use k8s_openapi::api::core::v1::{Container, Pod};
-use raftsman_node_objects::pod::{DownwardInfo, SpecError, expand, resources};
+use raftsman_node_objects::pod::{DownwardInfo, expand, resources};
 use raftsman_node_volumes::{BoundDevice, BoundMount};
 use raftsman_runtime::interface::{ContainerSpec, Mount, MountPropagation, MountSource, ResolvedImage};
 
@@ -64,11 +65,11 @@ pub fn container_spec(
     info: &DownwardInfo,
 ) -> Result<ContainerSpec, SpecError> {
     let mut budget = env.remaining_bytes();
-    let mut expand_all = |field: &str, texts: Option<&Vec<String>>| -> Result<Vec<String>, SpecError> {
+    let mut expand_all = |field: &'static str, texts: Option<&Vec<String>>| -> Result<Vec<String>, SpecError> {
         let mut all = Vec::new();
         for text in texts.into_iter().flatten() {
             let text = expand(text, budget, |name| env.get(name).map(str::to_owned));
-            let text = text.map_err(|error| SpecError(format!("{field}: {error}")))?;
+            let text = text.map_err(|source| InvalidSpec::CommandLine { field, source })?;
             budget = budget.saturating_sub(text.len());
             all.push(text);
         }

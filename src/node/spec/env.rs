@@ -1,10 +1,11 @@
 //! A container's environment: `envFrom`, `env`, service variables, in the kubelet's order.
 
+use super::error::{InvalidSpec, MissingReference, SpecError};
 use super::{EnvFiles, service_links};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{Container, EnvVarSource, Pod};
 use raftsman_node_objects::cache::{ObjectCache, is_tenant_pod};
-use raftsman_node_objects::pod::{Containers, DownwardInfo, MAX_ARG_BYTES, SpecError, expand, field, resource_field};
+use raftsman_node_objects::pod::{Containers, DownwardInfo, MAX_ARG_BYTES, expand, field, resource_field};
 use std::collections::{BTreeMap, HashMap};
 
 /// The containers of a tenant's pod divide this, because the node keeps the variables and arguments of each.
@@ -45,7 +46,7 @@ impl Environment {
 
         let limit = self.limit();
         if self.used_bytes > limit {
-            return Err(SpecError(format!("env and envFrom exceed {limit} bytes; mount large values as files")));
+            return Err(InvalidSpec::EnvironmentTooLarge { limit }.into());
         }
         Ok(())
     }
@@ -91,10 +92,10 @@ pub fn environment(
         let prefix = source.prefix.as_deref().unwrap_or_default();
         let (source_name, data) = if let Some(map) = &source.config_map_ref {
             let data = cache.config_map(namespace, &map.name).map(|map| map.data.clone().unwrap_or_default());
-            (check_source("configmap", "ConfigMap", namespace, &map.name, map.optional, data.is_none())?, data)
+            (check_source("ConfigMap", namespace, &map.name, map.optional, data.is_none())?, data)
         } else if let Some(secret) = &source.secret_ref {
             let data = cache.secret(namespace, &secret.name).map(|secret| decode_secret_data(secret.data.as_ref()));
-            (check_source("secret", "Secret", namespace, &secret.name, secret.optional, data.is_none())?, data)
+            (check_source("Secret", namespace, &secret.name, secret.optional, data.is_none())?, data)
         } else {
             continue;
         };
@@ -115,7 +116,7 @@ pub fn environment(
             (Some(value), _) if !value.is_empty() => {
                 let lookup = |name: &str| env.get(name).or_else(|| linked.get(name).copied()).map(str::to_owned);
                 let value = expand(value, env.remaining_bytes(), lookup);
-                let value = value.map_err(|error| SpecError(format!("env {}: {error}", variable.name)))?;
+                let value = value.map_err(|source| InvalidSpec::Variable { name: variable.name.clone(), source })?;
                 Some(value)
             }
             (_, Some(EnvVarSource { file_key_ref: Some(selector), .. })) => files.value(selector)?,
@@ -132,11 +133,7 @@ pub fn environment(
     for (name, value) in &links {
         if env.get(name).is_none() {
             if let Some(limit) = tenant_limit {
-                env.charge(name, value).map_err(|_| {
-                    SpecError(format!(
-                        "variables and service links exceed {limit} bytes; set enableServiceLinks to false"
-                    ))
-                })?;
+                env.charge(name, value).map_err(|_| InvalidSpec::ServiceLinksTooLarge { limit })?;
             }
             env.set(name, value.clone());
         }
@@ -147,15 +144,14 @@ pub fn environment(
 
 /// Returns the source's name for messages, or an error if it is required and missing.
 fn check_source(
-    lower_kind: &str,
-    kind: &str,
+    kind: &'static str,
     namespace: &str,
     name: &str,
     optional: Option<bool>,
     absent: bool,
 ) -> Result<String, SpecError> {
     if absent && !optional.unwrap_or(false) {
-        return Err(SpecError(format!("{lower_kind} \"{name}\" not found")));
+        return Err(MissingReference::Object { kind, name: name.to_owned() }.into());
     }
     Ok(format!("{kind} {namespace}/{name}"))
 }
@@ -176,30 +172,36 @@ fn value_from(
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
 
     if let Some(selector) = &source.field_ref {
-        return field(pod, &selector.field_path, info).map(Some);
+        return Ok(Some(field(pod, &selector.field_path, info)?));
     }
     if let Some(selector) = &source.resource_field_ref {
-        return resource_field(pod, Some(container), selector, info).map(Some);
+        return Ok(Some(resource_field(pod, Some(container), selector, info)?));
     }
 
-    let (lower_kind, kind, name, key, optional, data) = if let Some(key) = &source.config_map_key_ref {
+    let (kind, name, key, optional, data) = if let Some(key) = &source.config_map_key_ref {
         let data = cache.config_map(namespace, &key.name).map(|map| map.data.clone().unwrap_or_default());
-        ("configmap", "ConfigMap", &key.name, &key.key, key.optional, data)
+        ("ConfigMap", &key.name, &key.key, key.optional, data)
     } else if let Some(key) = &source.secret_key_ref {
         let data = cache.secret(namespace, &key.name).map(|secret| decode_secret_data(secret.data.as_ref()));
-        ("secret", "Secret", &key.name, &key.key, key.optional, data)
+        ("Secret", &key.name, &key.key, key.optional, data)
     } else {
-        return Err(SpecError("env: this valueFrom is not supported".to_owned()));
+        return Err(InvalidSpec::ValueFrom.into());
     };
 
     let optional = optional.unwrap_or(false);
     match data {
         None if optional => Ok(None),
-        None => Err(SpecError(format!("{lower_kind} \"{name}\" not found"))),
+        None => Err(MissingReference::Object { kind, name: name.to_owned() }.into()),
         Some(mut data) => match data.remove(key) {
             Some(value) => Ok(Some(value)),
             None if optional => Ok(None),
-            None => Err(SpecError(format!("couldn't find key {key} in {kind} {namespace}/{name}"))),
+            None => Err(MissingReference::Key {
+                kind,
+                namespace: namespace.to_owned(),
+                name: name.clone(),
+                key: key.clone(),
+            }
+            .into()),
         },
     }
 }

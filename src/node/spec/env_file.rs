@@ -1,7 +1,7 @@
 //! `fileKeyRef`: variables that an earlier container wrote to a file in an emptyDir, as `NAME='value'`.
 
+use super::error::{EnvFileError, EnvSyntaxError, SpecError};
 use k8s_openapi::api::core::v1::{Container, FileKeySelector};
-use raftsman_node_objects::pod::SpecError;
 use std::collections::BTreeMap;
 
 /// The existing files that a container's `fileKeyRef`s refer to.
@@ -20,24 +20,26 @@ impl EnvFiles {
     /// Returns `None` if the key is optional and missing. As in the kubelet, an empty value counts as missing.
     pub(super) fn value(&self, selector: &FileKeySelector) -> Result<Option<String>, SpecError> {
         let FileKeySelector { volume_name, path, key, optional } = selector;
-        let failed = |reason: String| SpecError(format!("file {path:?} of volume {volume_name:?}: {reason}"));
+        let failed = |source| SpecError::EnvFile { volume: volume_name.clone(), path: path.clone(), source };
 
         let text = self.texts.get(&(volume_name.clone(), path.clone()));
-        let assigned = text.map(|text| find(text, key)).transpose().map_err(failed)?.flatten();
+        let assigned = text.map(|text| find(text, key)).transpose();
+        let assigned = assigned.map_err(|error| failed(EnvFileError::Syntax(error)))?.flatten();
+
         match assigned.filter(|value| !value.is_empty()) {
             None if *optional == Some(true) => Ok(None),
-            None if text.is_none() => Err(failed("not found".to_owned())),
-            None => Err(failed(format!("environment variable key {key:?} not found"))),
+            None if text.is_none() => Err(failed(EnvFileError::NotFound)),
+            None => Err(failed(EnvFileError::MissingKey { key: key.clone() })),
             value => Ok(value),
         }
     }
 }
 
-/// Finds the first value of `key`. Errors give the line number but never its content, which may be a password.
-fn find(text: &str, key: &str) -> Result<Option<String>, String> {
+/// Finds the first value of `key`.
+fn find(text: &str, key: &str) -> Result<Option<String>, EnvSyntaxError> {
     let mut lines = text.strip_prefix('\u{feff}').unwrap_or(text).lines().zip(1_usize..);
     while let Some((line, number)) = lines.next() {
-        let invalid = |reason: &str| format!("line {number}: {reason}; write NAME='value'");
+        let invalid = |reason| EnvSyntaxError { line: number, reason };
         let line = line.trim_start();
         if line.is_empty() || line.starts_with('#') {
             continue;
@@ -102,7 +104,8 @@ mod tests {
             ("A='hush\n", "the quote is not closed"),
             ("A='x'hush", "unexpected text after the closing quote"),
         ] {
-            assert_eq!(find(&format!("B='1'\n{line}"), "A"), Err(format!("line 2: {reason}; write NAME='value'")));
+            let error = find(&format!("B='1'\n{line}"), "A").unwrap_err();
+            assert_eq!(error.to_string(), format!("line 2: {reason}; write NAME='value'"));
         }
     }
 

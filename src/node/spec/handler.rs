@@ -1,9 +1,9 @@
 //! `runtimeClassName`: a pod runs only on a node that has the handler of its class.
 
+use super::error::{MissingReference, SpecError};
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_config::KubeletConfig;
 use raftsman_node_objects::cache::ObjectCache;
-use raftsman_node_objects::pod::SpecError;
 
 /// Checks that this node has the runtime handler of the pod's RuntimeClass.
 ///
@@ -14,15 +14,15 @@ pub fn check_handler(pod: &Pod, cache: &ObjectCache, config: &KubeletConfig) -> 
     let name = pod.spec.as_ref().and_then(|spec| spec.runtime_class_name.as_deref());
     let Some(name) = name.filter(|name| !name.is_empty()) else { return Ok(()) };
 
-    let class = cache.runtime_class(name).ok_or_else(|| SpecError(format!("RuntimeClass {name:?} not found")))?;
+    let class = cache.runtime_class(name).ok_or_else(|| MissingReference::RuntimeClass { name: name.to_owned() })?;
     let handlers = config.handlers();
     if handlers.contains(class.handler.as_str()) {
         return Ok(());
     }
 
-    Err(SpecError(format!(
-        "no runtime for {:?} is configured: RuntimeClass {name:?} names this handler, and the node has {}",
-        class.handler,
-        handlers.into_iter().collect::<Vec<_>>().join(", ")
-    )))
+    Err(SpecError::UnknownHandler {
+        class: name.to_owned(),
+        handler: class.handler.clone(),
+        configured: handlers.into_iter().map(String::from).collect(),
+    })
 }

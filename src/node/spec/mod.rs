@@ -5,6 +5,7 @@ mod container;
 mod dns;
 mod env;
 mod env_file;
+mod error;
 mod handler;
 mod host_dns;
 mod links;
@@ -17,6 +18,7 @@ pub use container::{BoundVolumes, container_spec, image_reference, with_default_
 pub use dns::{DnsSettings, resolv_conf};
 pub use env::{Environment, environment};
 pub use env_file::EnvFiles;
+pub use error::{EnvFileError, SpecError};
 pub use handler::check_handler;
 pub use host_dns::{choose_resolv_conf, nameservers};
 pub use links::service_links;

@@ -1,15 +1,16 @@
 //! Builds the runtime spec for a pod's sandbox.
 
+use super::error::{InvalidSpec, SpecError};
 use super::{DnsSettings, resolv_conf};
 use k8s_openapi::api::core::v1::{Pod, PodSpec as ApiPodSpec};
 use raftsman_apimachinery::sysctl::sysctl_host_namespace;
-use raftsman_node_objects::pod::{SpecError, huge_pages, resources};
+use raftsman_node_objects::pod::{huge_pages, resources};
 use raftsman_node_objects::time::duration_from_secs;
 use raftsman_runtime::interface::PodSpec;
 
 const MAX_HOSTNAME_LEN: usize = 63;
 /// The kernel's limit on a hostname.
-const MAX_NODENAME_LEN: usize = 64;
+pub(super) const MAX_NODENAME_LEN: usize = 64;
 
 /// Returns `spec.hostname` or else the pod's name, truncated to the limits of the kernel and DNS.
 pub fn hostname(pod: &Pod) -> String {
@@ -65,28 +66,21 @@ pub fn pod_spec(
     dns: &DnsSettings,
     fenced: bool,
 ) -> Result<PodSpec, SpecError> {
-    if let Some(forbidden) = forbidden_sysctl(pod) {
-        return Err(SpecError(forbidden));
+    if let Some(message) = forbidden_sysctl(pod) {
+        return Err(InvalidSpec::Sysctl { message }.into());
     }
 
     let spec = pod.spec.clone().unwrap_or_default();
     let (hostname, fqdn) = hostname_and_fqdn(pod, node, &dns.domain);
     let fqdn_as_hostname = spec.set_hostname_as_fqdn == Some(true);
     if let Some(fqdn) = fqdn.as_ref().filter(|fqdn| fqdn_as_hostname && fqdn.len() > MAX_NODENAME_LEN) {
-        return Err(SpecError(format!(
-            "failed to construct FQDN from pod hostname and cluster domain, FQDN {fqdn} is too long \
-             ({MAX_NODENAME_LEN} characters is the max, {} characters requested)",
-            fqdn.len()
-        )));
+        return Err(InvalidSpec::FqdnTooLong { fqdn: fqdn.clone() }.into());
     }
 
     let (cpu_shares, cpu_quota, memory) = resources::pod_limits(pod);
     let mut host_aliases = Vec::new();
     for alias in spec.host_aliases.iter().flatten() {
-        let ip = alias
-            .ip
-            .parse()
-            .map_err(|_| SpecError(format!("hostAliases: {:?} is not a valid IP address", alias.ip)))?;
+        let ip = alias.ip.parse().map_err(|source| InvalidSpec::HostAlias { ip: alias.ip.clone(), source })?;
         host_aliases.push((ip, alias.hostnames.clone().unwrap_or_default()));
     }
 

@@ -1,14 +1,14 @@
 //! Merges `securityContext`s: the container's overrides the pod's.
 
 use super::app_armor::app_armor;
+use super::error::{InvalidSpec, SpecError};
 use k8s_openapi::api::core::v1::{Container, Pod};
-use raftsman_node_objects::pod::SpecError;
 use raftsman_runtime::interface::Security;
 use std::path::PathBuf;
 
-fn id(value: Option<i64>, field: &str) -> Result<Option<u32>, SpecError> {
+fn id(value: Option<i64>, field: &'static str) -> Result<Option<u32>, SpecError> {
     let Some(value) = value else { return Ok(None) };
-    u32::try_from(value).map(Some).map_err(|_| SpecError(format!("securityContext.{field}: {value} is not a valid ID")))
+    u32::try_from(value).map(Some).map_err(|_| InvalidSpec::Id { field, value }.into())
 }
 
 /// Returns the user, groups and privileges of the container's process.
@@ -39,7 +39,7 @@ pub fn security(pod: &Pod, container: &Container) -> Result<Security, SpecError>
             Some(("Localhost", name)) => (false, Some(PathBuf::from(name.as_deref().unwrap_or_default()))),
             None | Some(("Unconfined", _)) => (false, None),
             Some((other, _)) => {
-                return Err(SpecError(format!("securityContext.seccompProfile: type {other} is not supported")));
+                return Err(InvalidSpec::SeccompProfile { kind: other.to_owned() }.into());
             }
         };
 

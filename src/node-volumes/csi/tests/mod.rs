@@ -116,7 +116,7 @@ impl Fixture {
             refresh(&pod, &downward, &dir, &host, &cache, &tokens)?;
             Ok::<_, crate::VolumeError>(paths["d"].clone())
         });
-        task.await.unwrap().map_err(|error| error.0)
+        task.await.unwrap().map_err(|error| error.to_string())
     }
 }
 
@@ -188,7 +188,7 @@ async fn volume_is_unstaged_after_its_last_pod() {
     assert_eq!(driver.calls(), ["registered true", "unpublish v1"]);
 
     *driver.log.failing_call.lock() = Some("unstage");
-    let error = restarted.drivers.tear_down_pod("b").await.unwrap_err().0;
+    let error = restarted.drivers.tear_down_pod("b").await.unwrap_err().to_string();
     assert!(error.contains("volume \"pv\"") && error.ends_with("code = Unavailable desc = not now"), "{error}");
 
     *driver.log.failing_call.lock() = None;

@@ -1,10 +1,11 @@
 //! Tests for container environments and service links.
 
+use crate::spec::SpecError;
 use crate::spec::{EnvFiles, Environment, environment};
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_api::isolation::{POLICIES, TENANT_POLICY};
 use raftsman_node_objects::cache::ObjectCache;
-use raftsman_node_objects::pod::{DownwardInfo, SpecError};
+use raftsman_node_objects::pod::DownwardInfo;
 use serde_json::{Value, json};
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -147,7 +148,7 @@ fn errors_name_the_missing_source() {
     ] {
         let mut container = source;
         container["name"] = json!("c");
-        assert_eq!(build_env(container, json!({})).unwrap_err().0, expected);
+        assert_eq!(build_env(container, json!({})).unwrap_err().to_string(), expected);
     }
 }
 
@@ -166,7 +167,10 @@ fn variables_come_from_files_unless_optional_and_absent() {
         ("env", "EMPTY", "environment variable key \"EMPTY\" not found"),
     ] {
         assert_eq!(value(path, key, true).unwrap(), "<$(X)>");
-        assert_eq!(value(path, key, false).unwrap_err().0, format!("file {path:?} of volume \"work\": {reason}"));
+        assert_eq!(
+            value(path, key, false).unwrap_err().to_string(),
+            format!("file {path:?} of volume \"work\": {reason}")
+        );
     }
 }
 

@@ -68,7 +68,7 @@ fn only_namespaced_sysctls_are_allowed() {
     let build = |name: &str, host_flag: &str| {
         let mut spec = json!({"containers": [], "securityContext": {"sysctls": [{"name": name, "value": "1"}]}});
         spec[host_flag] = json!(true);
-        pod_spec(&pod(spec), "n1", None, &resolver(), false).map(|spec| spec.sysctls).map_err(|error| error.0)
+        pod_spec(&pod(spec), "n1", None, &resolver(), false).map(|spec| spec.sysctls).map_err(|error| error.to_string())
     };
 
     for (name, host_flag, allowed) in [
@@ -152,7 +152,7 @@ fn hostnames_are_truncated_and_overridden() {
 
     let bad = pod(json!({"hostAliases": [{"ip": "x", "hostnames": ["a"]}], "containers": []}));
     assert_eq!(
-        pod_spec(&bad, "n1", None, &resolver(), false).unwrap_err().0,
+        pod_spec(&bad, "n1", None, &resolver(), false).unwrap_err().to_string(),
         "hostAliases: \"x\" is not a valid IP address"
     );
 }
@@ -162,7 +162,7 @@ fn set_hostname_as_fqdn_respects_kernel_limit() {
     let named = |hostname: &str, subdomain: &str| {
         let spec = json!({"hostname": hostname, "subdomain": subdomain, "setHostnameAsFQDN": true, "containers": []});
         let result = pod_spec(&pod(spec), "n1", None, &resolver(), false);
-        result.map_or_else(|error| error.0, |spec| spec.nodename().to_owned())
+        result.map_or_else(|error| error.to_string(), |spec| spec.nodename().to_owned())
     };
     assert_eq!([named("h", "s"), named("h", "")], ["h.s.ns.svc.cluster.local", "h"]);
     assert_eq!(named(&"h".repeat(41), "s").len(), 64);
