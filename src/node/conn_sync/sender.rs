@@ -1,13 +1,13 @@
 //! The announcer's side: replicates its connections to a peer, and resets those to pods on unresponsive nodes.
 
 use crate::network::pod_cidrs;
-use crate::stream::{Identity, connect_channel};
+use crate::stream::{ConnectError, Identity, connect_channel};
 use futures::StreamExt as _;
 use ipnet::IpNet;
 use parking_lot::RwLock;
 use raftsman_api::load_balancer::ANNOUNCER_ANNOTATION;
 use raftsman_api::nat::private_network;
-use raftsman_network::interface::{ConnectionEvent, SharedAddresses, TcpConnection};
+use raftsman_network::interface::{ConnectionEvent, NetworkError, SharedAddresses, TcpConnection};
 use raftsman_node_objects::cache::{Announcers, ObjectCache, UnresponsiveNodes, internal_ips, ready_agent_address};
 use raftsman_proto::v1::witness_client::WitnessClient;
 use raftsman_proto::v1::{ConnectionChange, ConnectionChanges};
@@ -26,6 +26,21 @@ const NO_PEER_RETRY_DELAY: Duration = Duration::from_secs(10);
 const MAX_CHANGES_PER_MESSAGE: usize = 4096;
 /// Messages queued for the peer; further changes wait in the kernel.
 const QUEUE_CAPACITY: usize = 16;
+
+/// Replication to a peer ended.
+#[derive(Debug, thiserror::Error)]
+enum ReplicationError {
+    #[error(transparent)]
+    Endpoint(#[from] tonic::transport::Error),
+    #[error(transparent)]
+    Connect(#[from] ConnectError),
+    #[error(transparent)]
+    Connections(#[from] NetworkError),
+    #[error(transparent)]
+    Call(Box<tonic::Status>),
+    #[error("connections changed faster than they could be replicated")]
+    Overrun,
+}
 
 /// Runs on every node that may announce addresses.
 #[derive(Clone)]
@@ -86,17 +101,17 @@ impl ConnSyncSender {
             async { unresponsive.wait_for(|unresponsive| unresponsive.contains(&name)).await.is_ok() };
         tokio::select! {
             result = self.stream(own_addresses, address) => result.unwrap_or_else(|reason| {
-                tracing::debug!(peer = name, reason, "failed to replicate connections to the peer");
+                tracing::debug!(peer = name, reason = reason.to_string(), "failed to replicate connections to the peer");
                 RETRY_DELAY
             }),
             true = became_unresponsive => Duration::ZERO,
         }
     }
 
-    async fn stream(&self, own_addresses: &[IpAddr], address: SocketAddr) -> Result<Duration, String> {
-        let endpoint = self.identity.endpoint(&address.to_string()).map_err(|error| error.to_string())?;
+    async fn stream(&self, own_addresses: &[IpAddr], address: SocketAddr) -> Result<Duration, ReplicationError> {
+        let endpoint = self.identity.endpoint(&address.to_string())?;
         let mut client = WitnessClient::new(connect_channel(&endpoint).await?);
-        let mut connections = self.addresses.connections(own_addresses).await.map_err(|error| error.to_string())?;
+        let mut connections = self.addresses.connections(own_addresses).await?;
 
         let (sender, receiver) = mpsc::channel(QUEUE_CAPACITY);
         let send_changes = async {
@@ -112,9 +127,9 @@ impl ConnSyncSender {
             result = client.follow(ReceiverStream::new(receiver)) => match result {
                 Ok(_) => Ok(RETRY_DELAY),
                 Err(status) if status.code() == Code::Unimplemented => Ok(NO_PEER_RETRY_DELAY),
-                Err(status) => Err(status.to_string()),
+                Err(status) => Err(ReplicationError::Call(Box::new(status))),
             },
-            () = send_changes => Err("connections changed faster than they could be replicated".to_owned()),
+            () = send_changes => Err(ReplicationError::Overrun),
         }
     }
 

@@ -1,7 +1,7 @@
 //! Extends the fencing lease with vouches from witnesses. Sends nothing while a leader responds.
 
 use super::LeaseState;
-use crate::stream::{Identity, connect_channel};
+use crate::stream::{ConnectError, Identity, connect_channel};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use raftsman_api::fencing::Witness;
@@ -38,7 +38,7 @@ pub(super) async fn collect(identity: &Identity, state: &LeaseState) {
         let mut responses = FuturesUnordered::new();
         for witness in &set.members {
             let response = timeout(REQUEST_TIMEOUT, request(identity, witness, open.remove(witness)));
-            responses.push(async move { (witness, response.await.unwrap_or_else(|_| Err("timed out".to_owned()))) });
+            responses.push(async move { (witness, response.await.unwrap_or(Err(VouchError::Timeout))) });
         }
 
         let mut vouches = 0;
@@ -50,22 +50,34 @@ pub(super) async fn collect(identity: &Identity, state: &LeaseState) {
                     vouches += usize::from(vouched);
                     channels.insert(witness.clone(), channel);
                 }
-                Some((witness, Err(error))) => tracing::debug!(witness = witness.name, error, "vouch request failed"),
+                Some((witness, Err(error))) => {
+                    tracing::debug!(witness = witness.name, error = error.to_string(), "vouch request failed")
+                }
                 None => break,
             }
         }
     }
 }
 
+/// A witness did not answer.
+#[derive(Debug, thiserror::Error)]
+enum VouchError {
+    #[error(transparent)]
+    Endpoint(#[from] tonic::transport::Error),
+    #[error(transparent)]
+    Connect(#[from] ConnectError),
+    #[error(transparent)]
+    Call(#[from] Box<tonic::Status>),
+    #[error("timed out")]
+    Timeout,
+}
+
 /// Returns whether the witness vouched, and the connection for the next round.
-async fn request(identity: &Identity, witness: &Witness, open: Option<Channel>) -> Result<(Channel, bool), String> {
+async fn request(identity: &Identity, witness: &Witness, open: Option<Channel>) -> Result<(Channel, bool), VouchError> {
     let channel = match open {
         Some(channel) => channel,
-        None => {
-            connect_channel(&identity.endpoint(&witness.address.to_string()).map_err(|error| error.to_string())?)
-                .await?
-        }
+        None => connect_channel(&identity.endpoint(&witness.address.to_string())?).await?,
     };
     let response = FencingClient::new(channel.clone()).vouch(VouchRequest { witness: witness.name.clone() }).await;
-    Ok((channel, response.map_err(|status| status.to_string())?.into_inner().vouched))
+    Ok((channel, response.map_err(Box::new)?.into_inner().vouched))
 }

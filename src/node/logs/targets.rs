@@ -46,6 +46,6 @@ impl CopyTargets for MasterTargets {
 
     async fn connect(&self, address: &str) -> Result<Channel, String> {
         let endpoint = self.identity.endpoint(address).map_err(|error| error.to_string())?;
-        connect_channel(&endpoint).await
+        connect_channel(&endpoint).await.map_err(|error| error.to_string())
     }
 }

@@ -1,6 +1,7 @@
 //! Runs a single probe or lifecycle hook.
 
 use super::dial::DialError;
+use super::error::GetError;
 use super::http::{GetRequest, PROBE_USER_AGENT, TlsVerification, fetch, probe};
 use super::{ProbeResult, ProbeTarget, dial, grpc};
 use bytes::Bytes;
@@ -16,6 +17,8 @@ const HOOK_USER_AGENT: &str = "kube-lifecycle/1.36";
 pub enum CheckError {
     #[error(transparent)]
     Dial(#[from] DialError),
+    #[error(transparent)]
+    Get(#[from] GetError),
     #[error("not an HTTP target")]
     NotHttp,
     /// A hook's action failed, with this output or message.
@@ -61,7 +64,7 @@ pub async fn run_hook(
 ) -> Result<(), CheckError> {
     if let ProbeTarget::Http { .. } = target {
         let request = GetRequest { user_agent: HOOK_USER_AGENT, ..http_request(pod_ip, target).await? };
-        return fetch(request).await.map(drop).map_err(CheckError::HookFailed);
+        return fetch(request).await.map(drop).map_err(CheckError::Get);
     }
 
     match check(pods, uid, container, pod_ip, target).await {

@@ -1,5 +1,6 @@
 //! Minimal HTTP GET client for probes, lifecycle hooks and static pod manifests.
 
+use super::error::{DownloadError, GetError, HttpError};
 use super::{ProbeResult, dial};
 use http_body_util::{BodyExt, Full, Limited};
 use raftsman_util::tls::{Trust, client_config};
@@ -12,10 +13,10 @@ use url::{Position, Url};
 
 /// Body size limits for a probe response and for a manifest.
 const MAX_PROBE_BODY_BYTES: usize = 10 * 1024;
-const MAX_DOWNLOAD_BYTES: usize = 10 << 20;
+pub(super) const MAX_DOWNLOAD_BYTES: usize = 10 << 20;
 
 /// Same as the kubelet's.
-const MAX_REDIRECTS: usize = 10;
+pub(super) const MAX_REDIRECTS: usize = 10;
 pub(super) const PROBE_USER_AGENT: &str = "kube-probe/1.36";
 
 #[derive(Clone)]
@@ -72,19 +73,19 @@ impl GetRequest {
     }
 
     /// The request to follow a redirect, if the response redirects to the same host.
-    fn redirected(&self, response: &HttpResponse) -> Result<Option<Self>, String> {
+    fn redirected(&self, response: &HttpResponse) -> Result<Option<Self>, HttpError> {
         let Some(location) = response.location.as_ref().filter(|_| matches!(response.status, 301..=303 | 307 | 308))
         else {
             return Ok(None);
         };
 
-        let parse_error = |error: url::ParseError| format!("failed to parse Location header {location:?}: {error}");
+        let parse_error = |source| HttpError::Location { location: location.clone(), source };
         let current = Url::parse(&self.url()).map_err(parse_error)?;
         let next = current.join(location).map_err(parse_error)?;
         let port = next.port_or_known_default();
 
         let (Some(host), Some(port), "http" | "https") = (next.host_str(), port, next.scheme()) else {
-            return Err(format!("unsupported protocol scheme {:?}", next.scheme()));
+            return Err(HttpError::Scheme { scheme: next.scheme().to_owned() });
         };
         if next.host_str() != current.host_str() {
             return Ok(None);
@@ -108,16 +109,16 @@ impl GetRequest {
 ///
 /// # Errors
 /// The request fails, the status is not 200, or the body is too large.
-pub async fn download(url: &str) -> Result<String, String> {
-    let parsed = Url::parse(url).map_err(|error| format!("{url}: {error}"))?;
+pub async fn download(url: &str) -> Result<String, DownloadError> {
+    let parsed = Url::parse(url).map_err(|source| DownloadError::InvalidUrl { url: url.to_owned(), source })?;
     let (Some(host), Some(port), "http" | "https") =
         (parsed.host_str(), parsed.port_or_known_default(), parsed.scheme())
     else {
-        return Err(format!("{url}: not an http or https URL"));
+        return Err(DownloadError::NotHttp { url: url.to_owned() });
     };
 
     let get = GetRequest {
-        addresses: dial::resolve(host.trim_matches(['[', ']']), port).await.map_err(|error| error.to_string())?,
+        addresses: dial::resolve(host.trim_matches(['[', ']']), port).await?,
         host: parsed.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}")),
         host_header: None,
         path: parsed[Position::BeforePath..Position::AfterQuery].to_owned(),
@@ -129,8 +130,8 @@ pub async fn download(url: &str) -> Result<String, String> {
 
     match fetch(get).await? {
         HttpResponse { status: 200, truncated: false, body, .. } => Ok(body),
-        HttpResponse { status: 200, .. } => Err(format!("{url}: longer than {MAX_DOWNLOAD_BYTES} bytes")),
-        HttpResponse { status, .. } => Err(format!("{url}: status {status}")),
+        HttpResponse { status: 200, .. } => Err(DownloadError::TooLong { url: url.to_owned() }),
+        HttpResponse { status, .. } => Err(DownloadError::Status { url: url.to_owned(), status }),
     }
 }
 
@@ -141,59 +142,61 @@ pub(super) async fn probe(get: GetRequest) -> ProbeResult {
             ProbeResult::Warning(format!("Probe terminated redirects, Response body: {body}"))
         }
         Ok(HttpResponse { status, .. }) => ProbeResult::Failure(format!("HTTP probe failed with statuscode: {status}")),
-        Err(error) => ProbeResult::Failure(error),
+        Err(error) => ProbeResult::Failure(error.to_string()),
     }
 }
 
 /// Sends the request, following redirects to the same host.
-pub(super) async fn fetch(mut get: GetRequest) -> Result<HttpResponse, String> {
+pub(super) async fn fetch(mut get: GetRequest) -> Result<HttpResponse, GetError> {
     for _ in 0..MAX_REDIRECTS {
-        let failed = |error: String| format!("Get \"{}\": {error}", get.url());
+        let failed = |source| GetError { url: get.url(), source };
         let response = send_once(&get).await.map_err(failed)?;
         match get.redirected(&response).map_err(failed)? {
             Some(next) => get = next,
             None => return Ok(response),
         }
     }
-    Err(format!("Get \"{}\": stopped after {MAX_REDIRECTS} redirects", get.url()))
+
+    Err(GetError { url: get.url(), source: HttpError::TooManyRedirects })
 }
 
-async fn send_once(get: &GetRequest) -> Result<HttpResponse, String> {
-    let stream = dial::connect(&get.addresses).await.map_err(|error| error.to_string())?;
+async fn send_once(get: &GetRequest) -> Result<HttpResponse, HttpError> {
+    let stream = dial::connect(&get.addresses).await?;
     if !get.https {
         return exchange(get, stream).await;
     }
 
     let (trust, name) = match get.verification {
         TlsVerification::Skip => {
-            let peer = stream.peer_addr().map_err(|error| error.to_string())?;
+            let peer = stream.peer_addr()?;
             (Trust::SkipVerify, ServerName::IpAddress(peer.ip().into()))
         }
         TlsVerification::SystemRoots => {
             let host =
                 Url::parse(&get.url()).ok().and_then(|url| url.host_str().map(str::to_owned)).unwrap_or_default();
-            (Trust::System, ServerName::try_from(host).map_err(|error| error.to_string())?)
+            (Trust::System, ServerName::try_from(host)?)
         }
     };
 
-    let config = client_config(trust, None, &[]).map_err(|error| error.to_string())?;
-    let stream = tokio_rustls::TlsConnector::from(Arc::new(config)).connect(name, stream).await;
-    exchange(get, stream.map_err(|error| error.to_string())?).await
+    let config = client_config(trust, None, &[]).map_err(|error| HttpError::TlsConfig(error.into()))?;
+    let stream = tokio_rustls::TlsConnector::from(Arc::new(config)).connect(name, stream).await?;
+
+    exchange(get, stream).await
 }
 
 async fn exchange<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     get: &GetRequest,
     stream: S,
-) -> Result<HttpResponse, String> {
-    let (mut sender, connection) = http1::handshake(stream).await.map_err(|error| error.to_string())?;
+) -> Result<HttpResponse, HttpError> {
+    let (mut sender, connection) = http1::handshake(stream).await?;
     let connection = tokio_util::task::AbortOnDropHandle::new(task::spawn(connection));
 
     let mut request = http::Request::get(&get.path);
     for (name, value) in get.all_headers() {
         request = request.header(name, value);
     }
-    let request = request.body(Full::default()).map_err(|error| error.to_string())?;
-    let response = sender.send_request(request).await.map_err(|error| error.to_string())?;
+    let request = request.body(Full::default())?;
+    let response = sender.send_request(request).await?;
 
     let status = response.status().as_u16();
     let location = response.headers().get(http::header::LOCATION);

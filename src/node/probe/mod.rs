@@ -2,6 +2,7 @@
 
 mod check;
 mod dial;
+mod error;
 mod grpc;
 mod http;
 mod state;
@@ -11,6 +12,7 @@ mod tests;
 mod worker;
 
 pub use check::run_hook;
+pub use error::DownloadError;
 pub use http::download;
 pub use state::{Health, ProbeKind, ProbeResult, ProbeSettings, ResultCounter};
 pub use target::{ProbeTarget, resolve_target};

@@ -1,7 +1,7 @@
 //! Watches the static pod sources and reloads manifests when they change.
 
 use super::manifest::{Origin, parse_manifest};
-use crate::probe::download;
+use crate::probe::{DownloadError, download};
 use crate::stream::SyncEvent;
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::Mutex;
@@ -22,6 +22,17 @@ const DEBOUNCE_DELAY: Duration = Duration::from_millis(100);
 
 /// Pods by the file that declares them.
 type Manifests = BTreeMap<PathBuf, Vec<Pod>>;
+
+/// The manifest URL yields no pods.
+#[derive(Debug, thiserror::Error)]
+enum FetchError {
+    #[error("request timed out")]
+    Timeout,
+    #[error(transparent)]
+    Download(#[from] DownloadError),
+    #[error("{message}")]
+    InvalidManifest { message: String },
+}
 
 /// The pods last read from each source.
 #[derive(Default)]
@@ -103,6 +114,7 @@ impl Sources {
                 match try_catch_async(self.fetch(url)).await {
                     Ok(Ok(fetched)) => update(&|current| current.url.clone_from(&fetched)),
                     Ok(Err(error)) => {
+                        let error = error.to_string();
                         tracing::warn!(url, error, "failed to fetch static pod manifests; keeping the current pods")
                     }
                     Err(panic) => drop(panic.record("node", "fetching the manifests of static pods")),
@@ -114,10 +126,11 @@ impl Sources {
         tokio::join!(files, url);
     }
 
-    async fn fetch(&self, url: &str) -> Result<Vec<Pod>, String> {
-        let text =
-            tokio::time::timeout(CHECK_INTERVAL, download(url)).await.map_err(|_| "request timed out".to_owned())??;
-        let pods = parse_manifest(&text, &Origin::Url(url.to_owned()), &self.node)?;
+    async fn fetch(&self, url: &str) -> Result<Vec<Pod>, FetchError> {
+        let text = tokio::time::timeout(CHECK_INTERVAL, download(url)).await.map_err(|_| FetchError::Timeout)??;
+        let pods = parse_manifest(&text, &Origin::Url(url.to_owned()), &self.node)
+            .map_err(|message| FetchError::InvalidManifest { message })?;
+
         if let Err(error) = write_cache(&self.cache, &text) {
             tracing::warn!(path = %self.cache.display(), %error, "failed to cache static pod manifests");
         }

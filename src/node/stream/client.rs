@@ -168,13 +168,13 @@ impl Client {
         let start = tokio::time::Instant::now();
         let channel = match self.identity.endpoint(master) {
             Ok(endpoint) => connect_channel(&endpoint).await,
-            Err(error) => Err(error_chain(&error)),
+            Err(error) => Err(ConnectError::Transport(error)),
         };
         if channel.is_err() {
             self.metrics.record_stream_request(master, None, start.elapsed());
         }
 
-        let channel = match channel {
+        let channel = match channel.map_err(|error| error.to_string()) {
             Ok(channel) => channel,
             Err(error) if error.to_lowercase().contains("certificate") => {
                 tracing::warn!(master, error, "TLS handshake with a master failed");
@@ -220,13 +220,22 @@ impl Client {
     }
 }
 
+/// No gRPC connection to another host was established.
+#[derive(Debug, thiserror::Error)]
+pub enum ConnectError {
+    #[error("{}", error_chain(.0))]
+    Transport(#[from] tonic::transport::Error),
+    #[error("the connection was not ready within {:?}", HANDSHAKE_TIMEOUT)]
+    Timeout,
+}
+
 /// Connects with an overall timeout. The connector's own timeout covers only TCP, so a master that is lost during the
 /// TLS handshake would block forever.
-pub(crate) async fn connect_channel(endpoint: &Endpoint) -> Result<Channel, String> {
+pub(crate) async fn connect_channel(endpoint: &Endpoint) -> Result<Channel, ConnectError> {
     match tokio::time::timeout(HANDSHAKE_TIMEOUT, endpoint.connect_with_connector(tower::service_fn(connect_tcp))).await
     {
-        Ok(connected) => connected.map_err(|error| error_chain(&error)),
-        Err(_) => Err(format!("the connection was not ready within {HANDSHAKE_TIMEOUT:?}")),
+        Ok(connected) => connected.map_err(ConnectError::Transport),
+        Err(_) => Err(ConnectError::Timeout),
     }
 }
 
@@ -251,6 +260,6 @@ mod tests {
         let endpoint = Endpoint::new(format!("https://{address}")).unwrap();
         let endpoint = endpoint.tls_config(ClientTlsConfig::new().domain_name("m1")).unwrap();
         let error = connect_channel(&endpoint).await.unwrap_err();
-        assert!(error.contains("not ready within"), "{error}");
+        assert!(matches!(error, ConnectError::Timeout), "{error}");
     }
 }

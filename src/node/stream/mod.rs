@@ -13,7 +13,7 @@ mod tunnel;
 
 pub use cache::Cache;
 pub use client::Client;
-pub(crate) use client::{CONNECT_TIMEOUT, connect_channel};
+pub(crate) use client::{CONNECT_TIMEOUT, ConnectError, connect_channel};
 pub use desired::{DesiredState, SyncEvent};
 pub use identity::Identity;
 pub use lineage::LineageFile;

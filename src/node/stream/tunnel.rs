@@ -2,7 +2,7 @@
 //!
 //! A tunnel names no destination. The node's gRPC server treats it as an accepted connection, with its own mutual TLS.
 
-use super::{Identity, connect_channel};
+use super::{ConnectError, Identity, connect_channel};
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt as _, TryStreamExt as _, future};
 use raftsman_proto::v1::tunnels_client::TunnelsClient;
@@ -54,18 +54,35 @@ impl TunnelRequests {
     }
 }
 
-async fn open_or_log(identity: Identity, request: DialBack) -> Option<Box<dyn Transport>> {
-    let opened = tokio::time::timeout(OPEN_TIMEOUT, open(&identity, &request)).await;
-    let opened = opened.unwrap_or_else(|_| Err("timed out".to_owned()));
-    opened.inspect_err(|error| tracing::info!(master = request.master, error, "failed to open a tunnel")).ok()
+/// A tunnel to a master cannot be opened.
+#[derive(Debug, thiserror::Error)]
+enum TunnelError {
+    #[error(transparent)]
+    Endpoint(#[from] tonic::transport::Error),
+    #[error(transparent)]
+    Connect(#[from] ConnectError),
+    #[error("{}", .0.message())]
+    Refused(#[from] Box<tonic::Status>),
+    #[error("timed out")]
+    Timeout,
 }
 
-async fn open(identity: &Identity, request: &DialBack) -> Result<Box<dyn Transport>, String> {
-    let endpoint = identity.endpoint(&request.master).map_err(|error| error.to_string())?;
+async fn open_or_log(identity: Identity, request: DialBack) -> Option<Box<dyn Transport>> {
+    let opened = tokio::time::timeout(OPEN_TIMEOUT, open(&identity, &request)).await;
+    let opened = opened.unwrap_or(Err(TunnelError::Timeout));
+    opened
+        .inspect_err(|error| {
+            tracing::info!(master = request.master, error = error.to_string(), "failed to open a tunnel")
+        })
+        .ok()
+}
+
+async fn open(identity: &Identity, request: &DialBack) -> Result<Box<dyn Transport>, TunnelError> {
+    let endpoint = identity.endpoint(&request.master)?;
     let endpoint = endpoint.http2_keep_alive_interval(KEEPALIVE_INTERVAL).keep_alive_while_idle(true);
     let mut client = TunnelsClient::new(connect_channel(&endpoint).await?);
     let (writer, to_master) = tokio::io::duplex(BUFFER_SIZE);
-    let response = client.open(messages(request.id, to_master)).await.map_err(|status| status.message().to_owned())?;
+    let response = client.open(messages(request.id, to_master)).await.map_err(Box::new)?;
     let from_master = response.into_inner().map_ok(|message| message.data).map_err(io::Error::other);
     Ok(Box::new(tokio::io::join(StreamReader::new(from_master), writer)))
 }

@@ -1,6 +1,6 @@
 //! Requests tokens and certificates from the masters, over a dedicated connection.
 
-use crate::stream::{Identity, connect_channel};
+use crate::stream::{ConnectError, Identity, connect_channel};
 use bytes::Bytes;
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::RwLock;
@@ -18,6 +18,33 @@ use tonic::{Code, Response, Status};
 
 /// After this, the next master is tried.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// No master issued the token or certificate.
+#[derive(Debug, thiserror::Error)]
+pub enum RequestError {
+    /// Another master would give the same answer.
+    #[error("{}", .0.message())]
+    Rejected(#[source] Box<Status>),
+    #[error("no master is known yet")]
+    NoMasters,
+    #[error("no master is reachable: {0}")]
+    Unreachable(#[source] ChannelError),
+    #[error("no master is reachable: {}", .0.message())]
+    Unavailable(#[source] Box<Status>),
+    #[error("no master responded within {:?}", REQUEST_TIMEOUT)]
+    Timeout,
+}
+
+/// There is no connection to the current master.
+#[derive(Debug, thiserror::Error)]
+pub enum ChannelError {
+    #[error("no master is known")]
+    NoMasters,
+    #[error("{master}: {source}")]
+    Endpoint { master: String, source: tonic::transport::Error },
+    #[error("{master}: {source}")]
+    Connect { master: String, source: ConnectError },
+}
 
 pub struct TokenClient {
     identity: Identity,
@@ -54,7 +81,7 @@ impl TokenClient {
     /// # Errors
     ///
     /// The masters rejected the request, or none responded.
-    pub async fn fetch(&self, pod: &Pod, token_request: &TokenRequest) -> Result<String, String> {
+    pub async fn fetch(&self, pod: &Pod, token_request: &TokenRequest) -> Result<String, RequestError> {
         let request = PodTokenRequest {
             cluster_id: self.cluster_id.clone(),
             node: self.node.clone(),
@@ -79,7 +106,7 @@ impl TokenClient {
         pod: &Pod,
         (volume, source): (&str, u32),
         stub: Bytes,
-    ) -> Result<PodCertificateResponse, String> {
+    ) -> Result<PodCertificateResponse, RequestError> {
         let request = PodCertificateRequest {
             cluster_id: self.cluster_id.clone(),
             node: self.node.clone(),
@@ -98,15 +125,15 @@ impl TokenClient {
         &self,
         request: R,
         rpc: impl Fn(MastersClient<Channel>, R) -> F,
-    ) -> Result<A, String> {
+    ) -> Result<A, RequestError> {
         let tries = self.masters.read().len();
-        let mut last_error = "no master is known yet".to_owned();
+        let mut last_error = RequestError::NoMasters;
 
         for _ in 0..tries {
             let (index, channel) = match self.channel().await {
                 Ok(connected) => connected,
                 Err(error) => {
-                    last_error = format!("no master is reachable: {error}");
+                    last_error = RequestError::Unreachable(error);
                     continue;
                 }
             };
@@ -122,11 +149,11 @@ impl TokenClient {
                 Ok(Err(status)) if status.code() == Code::PermissionDenied => {
                     // The connection's certificate may be revoked. The next connection uses the current one.
                     self.fail_over(index).await;
-                    return Err(status.message().to_owned());
+                    return Err(RequestError::Rejected(Box::new(status)));
                 }
-                Ok(Err(status)) if is_final(status.code()) => return Err(status.message().to_owned()),
-                Ok(Err(status)) => last_error = format!("no master is reachable: {}", status.message()),
-                Err(_) => last_error = format!("no master responded within {REQUEST_TIMEOUT:?}"),
+                Ok(Err(status)) if is_final(status.code()) => return Err(RequestError::Rejected(Box::new(status))),
+                Ok(Err(status)) => last_error = RequestError::Unavailable(Box::new(status)),
+                Err(_) => last_error = RequestError::Timeout,
             }
             self.fail_over(index).await;
         }
@@ -134,7 +161,7 @@ impl TokenClient {
         Err(last_error)
     }
 
-    async fn channel(&self) -> Result<(usize, Channel), String> {
+    async fn channel(&self) -> Result<(usize, Channel), ChannelError> {
         let mut connection = self.connection.lock().await;
         let pems = self.identity.credentials().current();
         if let Some((channel, used)) = &connection.channel
@@ -144,8 +171,11 @@ impl TokenClient {
         }
 
         let masters = self.masters.read().clone();
-        let master = masters.get(connection.index % masters.len().max(1)).ok_or("no master is known")?;
-        let endpoint = self.identity.endpoint(master).map_err(|error| format!("{master}: {error}"))?;
+        let master = masters.get(connection.index % masters.len().max(1)).ok_or(ChannelError::NoMasters)?;
+        let endpoint = self
+            .identity
+            .endpoint(master)
+            .map_err(|source| ChannelError::Endpoint { master: master.clone(), source })?;
 
         match connect_channel(&endpoint).await {
             Ok(channel) => {
@@ -154,7 +184,7 @@ impl TokenClient {
             }
             Err(error) => {
                 connection.index = connection.index.wrapping_add(1);
-                Err(format!("{master}: {error}"))
+                Err(ChannelError::Connect { master: master.clone(), source: error })
             }
         }
     }

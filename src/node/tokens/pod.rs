@@ -85,7 +85,7 @@ impl PodTokens {
                 Some(current) if !until(current.refresh_at(), now).is_zero() => Ok(current),
                 current => match self.client.fetch(pod, &request).await {
                     Ok(text) => Token::parse(&text).ok_or_else(|| "the master returned an invalid token".to_owned()),
-                    Err(error) => current.ok_or(error),
+                    Err(error) => current.ok_or_else(|| error.to_string()),
                 },
             };
 
@@ -134,7 +134,7 @@ impl PodTokens {
             };
 
             pending_keys.insert(file.clone(), key.clone());
-            let issued = self.client.certificate(pod, position, key.stub).await?;
+            let issued = self.client.certificate(pod, position, key.stub).await.map_err(|error| error.to_string())?;
             pending_keys.remove(&file);
             let refresh_at = Timestamp::from_second(issued.refresh_at).map_err(|error| error.to_string())?;
             Ok::<_, String>(Credential { key: key.pem, chain: issued.chain, refresh_at })

@@ -2,8 +2,8 @@
 //! hand.
 
 use super::ProbeResult;
+use super::error::HealthError;
 use bytes::{Buf, BufMut};
-use raftsman_util::error::error_chain;
 use std::net::SocketAddr;
 use tonic::client::Grpc;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
@@ -30,14 +30,12 @@ pub(super) async fn check(address: SocketAddr, service: &str) -> ProbeResult {
             let name = name.map_or_else(|| other.to_string(), str::to_owned);
             ProbeResult::Failure(format!("service unhealthy (responded with \"{name}\")"))
         }
-        Err(error) => ProbeResult::Failure(error),
+        Err(error) => ProbeResult::Failure(error.to_string()),
     }
 }
 
-async fn call_health(address: SocketAddr, service: &str) -> Result<u64, String> {
-    let connect_error = |error: tonic::transport::Error| {
-        format!("error: failed to connect service at \"{address}\": {}", error_chain(&error))
-    };
+async fn call_health(address: SocketAddr, service: &str) -> Result<u64, HealthError> {
+    let connect_error = |source| HealthError::Connect { address, source };
 
     let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(connect_error)?;
     let channel =
@@ -48,11 +46,8 @@ async fn call_health(address: SocketAddr, service: &str) -> Result<u64, String> 
     let method = http::uri::PathAndQuery::from_static(METHOD);
     match client.unary(Request::new(service.to_owned()), method, HealthCodec).await {
         Ok(status) => Ok(status.into_inner()),
-        Err(status) if status.code() == Code::Unimplemented => Err(format!(
-            "error: this server does not implement the grpc health protocol (grpc.health.v1.Health): {}",
-            status.message()
-        )),
-        Err(status) => Err(format!("error: health rpc probe failed: {}: {}", status.code(), status.message())),
+        Err(status) if status.code() == Code::Unimplemented => Err(HealthError::Unimplemented(Box::new(status))),
+        Err(status) => Err(HealthError::Call(Box::new(status))),
     }
 }
 
