@@ -1,4 +1,6 @@
 //! Prepares and unprepares the ResourceClaims of pods. A slow driver blocks only the pods that use its claim.
+//!
+//! Mirrors Kubernetes' `pkg/kubelet/cm/dra/manager.go`.
 
 use crate::cdi::Edits;
 use crate::checkpoint::{CheckpointStore, boot_id};

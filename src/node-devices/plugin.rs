@@ -1,4 +1,6 @@
 //! gRPC client for one DRA plugin.
+//!
+//! Mirrors Kubernetes' `pkg/kubelet/cm/dra/plugin/dra_plugin.go`.
 
 use crate::claim::{Claim, PreparedDevice};
 use crate::{DeviceError, PluginError};

@@ -1,4 +1,6 @@
 //! The pod resources API on `pod-resources/kubelet.sock`: tells monitoring agents which container has which device.
+//!
+//! Mirrors Kubernetes' `pkg/kubelet/apis/podresources/server_v1.go`.
 
 use crate::claim::{Claim, container_devices};
 use crate::device_plugin::NumaNodes;

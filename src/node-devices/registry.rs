@@ -1,4 +1,6 @@
 //! Registry of the DRA plugins on this node.
+//!
+//! Mirrors Kubernetes' `pkg/kubelet/cm/dra/plugin/dra_plugin_manager.go`.
 
 use crate::plugin::Plugin;
 use crate::{DeviceError, PluginError};

@@ -3,6 +3,8 @@
 //!
 //! `DIR/..data` points to the newest `DIR/..VERSION`, and `DIR/NAME` to `..data/NAME`. Readers always see one complete
 //! version.
+//!
+//! Mirrors Kubernetes' `pkg/volume/util/atomic_writer.go`.
 
 use crate::ownership::FsGroup;
 use crate::{Content, VolumeError};

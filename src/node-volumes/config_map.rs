@@ -1,4 +1,6 @@
 //! `configMap` volumes: a ConfigMap's keys as files, updated when it changes.
+//!
+//! Mirrors Kubernetes' `pkg/volume/configmap/configmap.go`.
 
 use crate::content::{ContentBudget, project};
 use crate::{Content, MissingObject, Volume, VolumeContext, VolumeError, atomic_writer};

@@ -1,4 +1,6 @@
 //! `downwardAPI` volumes: the pod's own fields as files. Labels and annotations are kept up to date.
+//!
+//! Mirrors Kubernetes' `pkg/volume/downwardapi/downwardapi.go`.
 
 use crate::content::{ContentBudget, clean_path, mode};
 use crate::{Content, File, InvalidVolume, Volume, VolumeContext, VolumeError, atomic_writer};

@@ -1,4 +1,6 @@
 //! `emptyDir`: a directory that lives as long as its pod, on disk, in memory or in huge pages.
+//!
+//! Mirrors Kubernetes' `pkg/volume/emptydir/empty_dir.go`.
 
 use crate::{Content, HostError, InvalidVolume, Volume, VolumeContext, VolumeError, fault_disk};
 use k8s_openapi::api::core::v1::{EmptyDirVolumeSource, Pod};

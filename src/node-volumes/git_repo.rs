@@ -1,5 +1,7 @@
 //! `gitRepo` volumes: a one-time clone of a repository. The repository's author must gain nothing on the node, so git
 //! runs as user `nobody`, with a fixed configuration and a timeout, and may use only network protocols.
+//!
+//! Mirrors Kubernetes' `pkg/volume/git_repo/git_repo.go`.
 
 use crate::blocking::block_on;
 use crate::content::clean_path;

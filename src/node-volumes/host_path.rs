@@ -1,4 +1,6 @@
 //! `hostPath` volumes: a file or directory of the host.
+//!
+//! Mirrors Kubernetes' `pkg/volume/hostpath/host_path.go`.
 
 use crate::log_paths::remap_log_path;
 use crate::{Content, HostError, InvalidVolume, Volume, VolumeContext, VolumeError};

@@ -1,4 +1,6 @@
 //! `local` volumes: a disk or directory of the host, prepared by an administrator.
+//!
+//! Mirrors Kubernetes' `pkg/volume/local/local.go`.
 
 use crate::disk::Disk;
 use crate::host_path::HostPath;

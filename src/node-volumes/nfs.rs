@@ -1,4 +1,6 @@
 //! `nfs` volumes, mounted by the kernel client without helper binaries.
+//!
+//! Mirrors Kubernetes' `pkg/volume/nfs/nfs.go`.
 
 use crate::blocking::block_on;
 use crate::{Content, Volume, VolumeContext, VolumeError};

@@ -1,4 +1,6 @@
 //! `fsGroup`: changes the group and permissions of a volume's files so that the pod can use them.
+//!
+//! Mirrors Kubernetes' `pkg/volume/volume_linux.go`.
 
 use crate::{HostError, VolumeError};
 use nix::libc::{O_NOFOLLOW, O_PATH};

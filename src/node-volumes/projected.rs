@@ -1,4 +1,6 @@
 //! `projected`: several sources in one directory.
+//!
+//! Mirrors Kubernetes' `pkg/volume/projected/projected.go`.
 
 use crate::content::{ContentBudget, project};
 use crate::empty_dir::ensure_tmpfs;

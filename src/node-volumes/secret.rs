@@ -1,4 +1,6 @@
 //! `secret` volumes: a Secret's keys as files on a tmpfs, updated when it changes.
+//!
+//! Mirrors Kubernetes' `pkg/volume/secret/secret.go`.
 
 use crate::content::{ContentBudget, project};
 use crate::empty_dir::ensure_tmpfs;

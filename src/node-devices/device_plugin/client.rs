@@ -1,4 +1,6 @@
 //! gRPC client for one device plugin.
+//!
+//! Mirrors Kubernetes' `pkg/kubelet/cm/devicemanager/endpoint.go`.
 
 use crate::plugin::call_with_timeout;
 use crate::{DeviceError, PluginError};

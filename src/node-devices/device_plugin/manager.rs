@@ -1,4 +1,6 @@
 //! Allocates the devices of plugins to containers. A slow plugin delays only the pods that request its resource.
+//!
+//! Mirrors Kubernetes' `pkg/kubelet/cm/devicemanager/manager.go`.
 
 use super::allocation::{Allocation, Candidates, Injection, extended_limits};
 use super::checkpoint::Checkpoint;

@@ -1,4 +1,6 @@
 //! Registers device plugins and follows their device lists.
+//!
+//! Mirrors Kubernetes' `pkg/kubelet/cm/devicemanager/plugin/v1beta1/server.go`.
 
 use super::client::PluginClient;
 use super::inventory::{Connection, Resource};

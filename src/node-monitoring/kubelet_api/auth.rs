@@ -1,5 +1,7 @@
 //! Authenticates and authorizes requests. Masters and administrators are recognized by their certificates, so they need
 //! no quorum. The masters decide about everyone else. There is no anonymous access.
+//!
+//! Mirrors Kubernetes' `pkg/kubelet/server/auth.go`.
 
 use super::decision_cache::DecisionCache;
 use super::review_queue::ReviewQueue;

@@ -1,4 +1,6 @@
 //! Maps a path to its endpoint and to the permissions that it requires. No I/O.
+//!
+//! Mirrors Kubernetes' `pkg/kubelet/server/server.go`.
 
 use crate::metrics::MetricsPath;
 

@@ -1,4 +1,6 @@
 //! `/metrics/resource`: the CPU and memory usage that metrics-server reads. Its samples carry timestamps.
+//!
+//! Mirrors Kubernetes' `pkg/kubelet/metrics/collectors/resource_metrics.go`.
 
 use super::cgroup::Cgroup;
 use super::exposition::Value::Integer;

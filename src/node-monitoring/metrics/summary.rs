@@ -1,4 +1,6 @@
 //! `/stats/summary`, in the shape of `k8s.io/kubelet/pkg/apis/stats/v1alpha1`.
+//!
+//! Mirrors Kubernetes' `pkg/kubelet/server/stats/summary.go`.
 
 use super::cgroup::Cgroup;
 use super::file_systems::{ClaimUsage, DiskScanner, FileSystemUsage, PodDiskUsage, claim_usage};

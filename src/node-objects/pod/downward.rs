@@ -1,4 +1,6 @@
 //! The downward API: a pod's own fields and resources as text.
+//!
+//! Mirrors Kubernetes' `pkg/fieldpath/fieldpath.go`.
 
 use super::resources;
 use k8s_openapi::api::core::v1::{Container, Pod, ResourceFieldSelector};

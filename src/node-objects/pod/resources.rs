@@ -1,4 +1,6 @@
 //! Requests and limits: quality of service, cgroup limits, `oom_score_adj`.
+//!
+//! Mirrors Kubernetes' `pkg/kubelet/cm/helpers_linux.go`.
 
 use super::{huge_pages, main_containers};
 use k8s_openapi::api::core::v1::{Container, Pod, ResourceRequirements};

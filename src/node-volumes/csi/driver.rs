@@ -1,4 +1,6 @@
 //! Client for one CSI driver's Node service.
+//!
+//! Mirrors Kubernetes' `pkg/volume/csi/csi_client.go`.
 
 use super::volume::{CsiVolume, Expansion, StringMap};
 use crate::{CsiError, VolumeError};

@@ -1,4 +1,6 @@
 //! Stages, publishes and tears down CSI volumes. Retries are safe because the drivers' calls are idempotent.
+//!
+//! Mirrors Kubernetes' `pkg/volume/csi/csi_mounter.go`.
 
 use super::driver::Driver;
 use super::drivers::CsiDrivers;

@@ -1,5 +1,7 @@
 //! Plugin registration: drivers register through sockets in the kubelet's `plugins_registry` directory, usually by way
 //! of node-driver-registrar.
+//!
+//! Mirrors Kubernetes' `pkg/kubelet/pluginmanager/pluginwatcher/plugin_watcher.go`.
 
 use super::driver::{Driver, channel};
 use super::drivers::CsiDrivers;

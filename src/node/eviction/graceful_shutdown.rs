@@ -2,6 +2,8 @@
 //!
 //! With `kubelet.shutdownGracePeriod` set, every pod fails, as with a kubelet. Without it, a pod that always restarts
 //! only has its containers stopped, so that a reboot alone destroys no pod.
+//!
+//! Mirrors Kubernetes' `pkg/kubelet/nodeshutdown/nodeshutdown_manager_linux.go`.
 
 use super::is_critical;
 use super::manager::wait_for_exit;

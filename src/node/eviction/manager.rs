@@ -1,4 +1,6 @@
 //! Eviction manager: polls the eviction signals, publishes the node conditions and evicts pods.
+//!
+//! Mirrors Kubernetes' `pkg/kubelet/eviction/eviction_manager.go`.
 
 use super::is_critical;
 use super::rank::{Candidate, eviction_message, select_victim};

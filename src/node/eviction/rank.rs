@@ -1,4 +1,6 @@
 //! Ranks pods for eviction.
+//!
+//! Mirrors Kubernetes' `pkg/kubelet/eviction/helpers.go`.
 
 use super::thresholds::Shortage;
 use k8s_openapi::api::core::v1::Pod;

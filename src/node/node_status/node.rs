@@ -1,4 +1,6 @@
 //! Builds the Node object that the agent reports at startup and on changes. No I/O.
+//!
+//! Mirrors Kubernetes' `pkg/kubelet/nodestatus/setters.go`.
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{

@@ -1,4 +1,6 @@
 //! `status.conditions` of a pod.
+//!
+//! Mirrors Kubernetes' `pkg/kubelet/status/generate.go`.
 
 use super::container_status::ContainerSummary;
 use super::restart::{RestartAll, has_restart_all_rule};

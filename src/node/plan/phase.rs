@@ -1,4 +1,6 @@
 //! Computes `status.phase`.
+//!
+//! Mirrors Kubernetes' `pkg/kubelet/kubelet_pods.go`.
 
 use super::container_status::ContainerSummary;
 use super::next_step::NextStep;

@@ -1,4 +1,6 @@
 //! Runs a single probe or lifecycle hook.
+//!
+//! Mirrors Kubernetes' `pkg/kubelet/prober/prober.go`.
 
 use super::dial::DialError;
 use super::error::GetError;

@@ -1,4 +1,6 @@
 //! Minimal HTTP GET client for probes, lifecycle hooks and static pod manifests.
+//!
+//! Mirrors Kubernetes' `pkg/probe/http/http.go`.
 
 use super::error::{DownloadError, GetError, HttpError};
 use super::{ProbeResult, dial};

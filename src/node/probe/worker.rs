@@ -1,4 +1,6 @@
 //! Probe workers: one task per probe of each running container.
+//!
+//! Mirrors Kubernetes' `pkg/kubelet/prober/worker.go`.
 
 use super::check::check;
 use super::{Health, ProbeKind, ProbeResult, ProbeSettings, ProbeTarget, ResultCounter};

@@ -1,4 +1,6 @@
 //! The content of a pod's `/etc/resolv.conf` (`dnsPolicy`, `dnsConfig`).
+//!
+//! Mirrors Kubernetes' `pkg/kubelet/network/dns/dns.go`.
 
 use super::host_dns::{is_loopback, nameservers};
 use k8s_openapi::api::core::v1::Pod;

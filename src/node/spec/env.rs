@@ -1,4 +1,6 @@
 //! A container's environment: `envFrom`, `env`, service variables, in the kubelet's order.
+//!
+//! Mirrors Kubernetes' `pkg/kubelet/kubelet_pods.go`.
 
 use super::error::{InvalidSpec, MissingReference, SpecError};
 use super::{EnvFiles, service_links};

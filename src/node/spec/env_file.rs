@@ -1,4 +1,6 @@
 //! `fileKeyRef`: variables that an earlier container wrote to a file in an emptyDir, as `NAME='value'`.
+//!
+//! Mirrors Kubernetes' `pkg/kubelet/util/env/env_util.go`.
 
 use super::error::{EnvFileError, EnvSyntaxError, SpecError};
 use k8s_openapi::api::core::v1::{Container, FileKeySelector};

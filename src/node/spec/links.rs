@@ -1,4 +1,6 @@
 //! Environment variables of services (`enableServiceLinks`): `MYSQL_SERVICE_HOST` and the like.
+//!
+//! Mirrors Kubernetes' `pkg/kubelet/envvars/envvars.go`.
 
 use k8s_openapi::api::core::v1::{Pod, Service};
 use raftsman_api::clusterset::is_derived_name;

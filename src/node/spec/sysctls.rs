@@ -1,4 +1,6 @@
 //! Sysctl names and the node's allowlist of them.
+//!
+//! Mirrors Kubernetes' `pkg/kubelet/sysctl/allowlist.go`.
 
 use crate::plan::{Rejection, SYSCTL_FORBIDDEN};
 use k8s_openapi::api::core::v1::Pod;

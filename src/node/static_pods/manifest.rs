@@ -1,4 +1,6 @@
 //! Pure conversion of a static pod manifest into the pod that the node runs.
+//!
+//! Mirrors Kubernetes' `pkg/kubelet/config/common.go`.
 
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_apimachinery::value::{At, set};

@@ -1,5 +1,7 @@
 //! gRPC probe: a unary call to `grpc.health.v1.Health/Check`. Both messages have a single field, so they are encoded by
 //! hand.
+//!
+//! Mirrors Kubernetes' `pkg/probe/grpc/grpc.go`.
 
 use super::ProbeResult;
 use super::error::HealthError;
