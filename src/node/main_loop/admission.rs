@@ -1,4 +1,6 @@
 //! Admits new pods and in-place resizes against the node's conditions and the resources of its other pods.
+//!
+//! Corresponds to Kubernetes' pkg/kubelet/lifecycle/predicate.go.
 
 use super::{MainLoop, WorkerHandle};
 use crate::plan::{

@@ -1,4 +1,6 @@
 //! Static pods and their mirror pods in the main loop.
+//!
+//! Corresponds to Kubernetes' pkg/kubelet/pod/mirror_client.go.
 
 use super::MainLoop;
 use k8s_openapi::api::core::v1::Pod;

@@ -1,5 +1,7 @@
 //! The agent's main loop, like the kubelet's `syncLoop`: admits pods and dispatches sync and runtime events to the pod
 //! workers and the network.
+//!
+//! Mirrors `syncLoop` in Kubernetes' pkg/kubelet/kubelet.go.
 
 mod admission;
 mod mirrors;
@@ -73,8 +75,8 @@ pub struct MainLoopContext {
     pub network: Arc<dyn Network>,
     pub volumes: Arc<VolumeHost>,
     pub devices: Arc<DeviceManager>,
-    /// Only passed on to the workers.
-    pub worker: Arc<WorkerContext>,
+    /// Used only to build the workers.
+    pub worker: WorkerContext,
 }
 
 pub struct MainLoop {

@@ -8,12 +8,17 @@ use jiff::Timestamp;
 use raftsman_node_objects::cache::{Change, Name, is_affected_by};
 use raftsman_node_objects::pod::{has_started, is_static};
 use std::collections::HashSet;
-use std::sync::Arc;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use tokio::task::Id;
 use tracing::Instrument as _;
 
-const WAKE_CHANNEL_CAPACITY: usize = 64;
+/// Whether a pod without a worker must pass admission. Pods that skip it sort first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Admission {
+    /// The pod already started on this node.
+    Skipped,
+    Required,
+}
 
 impl MainLoop {
     /// Starts workers for the cached pods. Pods that already started here come first and skip admission; the others
@@ -25,30 +30,30 @@ impl MainLoop {
         });
         let local: HashSet<String> = local.into_iter().map(|pod| pod.spec.uid).collect();
 
-        let mut cached: Vec<(bool, Option<Timestamp>, Name)> = Vec::new();
+        let mut cached: Vec<(Admission, Option<Timestamp>, Name)> = Vec::new();
         for (name, pod) in self.context.cache.read().pods() {
             let started = has_started(pod) || pod.metadata.uid.as_ref().is_some_and(|uid| local.contains(uid));
-            cached.push((!started, pod.metadata.creation_timestamp.as_ref().map(|time| time.0), name.clone()));
+            let admission = if started { Admission::Skipped } else { Admission::Required };
+            cached.push((admission, pod.metadata.creation_timestamp.as_ref().map(|time| time.0), name.clone()));
         }
         cached.sort();
 
-        for (new, _, name) in &cached {
-            self.sync_pod(name, *new);
+        for (admission, _, name) in &cached {
+            self.sync_pod(name, *admission);
         }
 
         // Resizes requested since the last agent ran are checked once all pods are known.
-        for (_, _, name) in cached.iter().filter(|(new, ..)| !new) {
-            self.sync_pod(name, false);
+        for (_, _, name) in cached.iter().filter(|(admission, ..)| *admission == Admission::Skipped) {
+            self.sync_pod(name, Admission::Skipped);
         }
     }
 
     pub(super) fn pod_changed(&mut self, name: &Name) {
-        self.sync_pod(name, true);
+        self.sync_pod(name, Admission::Required);
     }
 
-    /// Starts, updates or orphans the worker for this pod name. `needs_admission`: whether a pod without a worker must
-    /// pass admission.
-    fn sync_pod(&mut self, name: &Name, needs_admission: bool) {
+    /// Starts, updates or orphans the worker for this pod name.
+    fn sync_pod(&mut self, name: &Name, admission: Admission) {
         let pod = self.context.cache.read().pod(name).cloned();
         let uid = pod.as_ref().and_then(|pod| pod.metadata.uid.clone()).unwrap_or_default();
         for (other, handle) in &self.workers {
@@ -66,6 +71,7 @@ impl MainLoop {
             // A static pod waits for its predecessor of the same name. An API pod waits in its volume setup.
             None if is_static(&pod) && self.workers.values().any(|other| other.name == *name && !other.from_api) => {}
             None => {
+                let needs_admission = admission == Admission::Required;
                 let allocation =
                     if needs_admission { Allocation::from_spec(&pod) } else { Allocation::from_status(&pod) };
                 let pod = allocation.apply_to(&pod);
@@ -112,10 +118,9 @@ impl MainLoop {
         let from_api = !desired.orphan && !is_static(&desired.pod);
 
         let (sender, receiver) = watch::channel(desired);
-        let (waker, wakes) = mpsc::channel(WAKE_CHANNEL_CAPACITY);
-        let worker =
-            Worker::new(Arc::clone(&self.context.worker), uid.clone(), receiver, rejected, (waker.clone(), wakes));
-        let finished = Arc::clone(&worker.finished);
+        let worker = Worker::new(&self.context.worker, uid.clone(), receiver, rejected);
+        let waker = worker.waker();
+        let finished = worker.finished();
         let allocation = Allocation::from_spec(&sender.borrow().pod);
         let task = self.tasks.spawn(worker.run().instrument(pod_span(&name.0, &name.1, &uid))).id();
 

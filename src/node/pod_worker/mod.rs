@@ -1,24 +1,23 @@
-//! One task per pod: it observes the pod, executes what `plan` decides, and reports the status.
+//! One task per pod: it observes the pod, executes what `plan` decides, and reports the status. Start at [`Worker`].
 
 mod adopt;
+mod containers;
 mod context;
-mod csi;
 mod devices;
-mod env_files;
-mod execute;
-mod grant;
-mod hooks;
-mod host_ports;
+mod downward;
+mod fencing;
+mod handle;
 mod images;
+mod messages;
+mod network;
+mod observer;
 mod probes;
 mod report;
+mod sandbox;
 mod status_sender;
-mod storage_limits;
-mod termination;
-mod tokens;
-mod volume_fencing;
-mod volume_setup;
+mod volumes;
 mod worker;
 
 pub use context::{MAX_CONCURRENT_RUNTIME_OPS, WorkerContext};
-pub use worker::{DesiredPod, Worker, WorkerEvent};
+pub use messages::{DesiredPod, WorkerEvent};
+pub use worker::Worker;

@@ -30,7 +30,7 @@ impl Wiring {
             network: Arc::clone(&self.deps.network),
             volumes: Arc::clone(&self.volumes),
             devices: Arc::clone(&self.devices),
-            worker: Arc::new(self.worker_context(client)),
+            worker: self.worker_context(client),
         }
     }
 
@@ -56,8 +56,8 @@ impl Wiring {
             outbox: Arc::clone(&client.outbox),
             tokens: Arc::new(tokens),
             pods: Arc::clone(&self.deps.pods),
-            runtime_permits: Semaphore::new(MAX_CONCURRENT_RUNTIME_OPS),
-            images,
+            runtime_permits: Arc::new(Semaphore::new(MAX_CONCURRENT_RUNTIME_OPS)),
+            images: Arc::new(images),
             volumes: Arc::clone(&self.volumes),
             devices: Arc::clone(&self.devices),
             network: Arc::clone(&self.deps.network),
@@ -68,7 +68,7 @@ impl Wiring {
             epochs: self.epochs.clone(),
             metrics: Arc::clone(&client.metrics),
             pod_inventory: Arc::clone(&self.pod_inventory),
-            logs: LogDrain::new(self.log_collector.clone(), Arc::clone(&self.cache)),
+            logs: Arc::new(LogDrain::new(self.log_collector.clone(), Arc::clone(&self.cache))),
         }
     }
 }

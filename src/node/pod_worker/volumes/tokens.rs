@@ -1,12 +1,13 @@
 //! Refreshes the service account tokens in a running pod's volumes.
 
-use super::worker::{DesiredPod, Worker, WorkerEvent};
+use crate::pod_worker::handle::PodHandle;
+use crate::pod_worker::{WorkerContext, WorkerEvent};
 use crate::span::spawn_in_span;
 use crate::tokens::PodTokens;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_node_objects::time::retry_delay;
-use raftsman_runtime::interface::PodStatus as ObservedPod;
+use raftsman_runtime::interface::Pods;
 use raftsman_util::panic_guard::restart_on_panic;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -20,24 +21,36 @@ const MIN_REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 /// How soon a step of the system clock, or a resume from suspend, is noticed.
 const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-impl Worker {
-    /// Keeps a token refresh task running for as long as the pod runs.
-    pub(super) fn reconcile_tokens(&mut self, desired: &DesiredPod, observed: Option<&ObservedPod>) {
-        if !self.uses_volumes(desired, observed) {
-            self.token_task = None;
-            return;
-        }
+/// Owns the task that refreshes the pod's tokens.
+pub struct TokenRefresher {
+    handle: Arc<PodHandle>,
+    pods: Arc<dyn Pods>,
 
-        if self.token_task.is_none() && self.tokens.next_refresh_in(Timestamp::now()).is_some() {
-            let dir = self.context.pods.pod_dir(&self.uid);
+    tokens: Arc<PodTokens>,
+    task: Option<AbortOnDropHandle<()>>,
+}
+
+impl TokenRefresher {
+    pub fn new(context: &WorkerContext, handle: &Arc<PodHandle>, tokens: Arc<PodTokens>) -> Self {
+        Self { handle: Arc::clone(handle), pods: Arc::clone(&context.pods), tokens, task: None }
+    }
+
+    /// Starts the task unless it runs or the pod has no token to refresh.
+    pub fn ensure_running(&mut self, pod: &Arc<Pod>) {
+        if self.task.is_none() && self.tokens.next_refresh_in(Timestamp::now()).is_some() {
+            let dir = self.pods.pod_dir(&self.handle.uid);
             let tokens = Arc::clone(&self.tokens);
-            let pod = Arc::clone(&desired.pod);
-            let waker = self.event_sender.clone();
+            let pod = Arc::clone(pod);
+            let waker = self.handle.waker.clone();
 
             let renew = move || renew(Arc::clone(&tokens), Arc::clone(&pod), dir.clone(), waker.clone());
             let renew = restart_on_panic("pod-tokens", renew);
-            self.token_task = Some(AbortOnDropHandle::new(spawn_in_span(renew)));
+            self.task = Some(AbortOnDropHandle::new(spawn_in_span(renew)));
         }
+    }
+
+    pub fn stop(&mut self) {
+        self.task = None;
     }
 }
 

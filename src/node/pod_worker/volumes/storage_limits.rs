@@ -1,16 +1,20 @@
 //! Enforces local ephemeral storage limits: periodically measures a pod's disk usage and evicts it if a limit is
 //! exceeded.
+//!
+//! Mirrors `localStorageEviction` in Kubernetes' pkg/kubelet/eviction/eviction_manager.go.
 
-use super::WorkerContext;
-use super::worker::{DesiredPod, Worker, WorkerEvent};
-use crate::plan::{EVICTED, EventMessage, Termination, VolumeState};
+use super::VolumePaths;
+use crate::plan::{EVICTED, EventMessage, PodWorkerState, Termination};
+use crate::pod_worker::handle::PodHandle;
+use crate::pod_worker::{WorkerContext, WorkerEvent};
 use crate::span::spawn_in_span;
 use k8s_openapi::api::core::v1::{Pod, Volume};
+use parking_lot::RwLock;
 use raftsman_apimachinery::quantity::Quantity;
-use raftsman_node_objects::cache::is_tenant_pod;
+use raftsman_node_objects::cache::{ObjectCache, is_tenant_pod};
 use raftsman_node_objects::pod::{Containers, main_containers};
 use raftsman_node_volumes::{self as volumes, Usage};
-use raftsman_runtime::interface::{DeletedFile, DeletedFiles, PodStatus as ObservedPod};
+use raftsman_runtime::interface::{DeletedFile, DeletedFiles, Pods};
 use raftsman_util::panic_guard::{restart_on_panic, try_catch_blocking};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -94,37 +98,55 @@ pub enum StorageFinding {
     Unmeasured(String),
 }
 
-impl Worker {
-    /// Keeps a task that measures the pod's disk usage while it runs.
-    pub(super) fn reconcile_storage_limits(&mut self, desired: &DesiredPod, observed: Option<&ObservedPod>) {
-        if !self.uses_volumes(desired, observed) {
-            self.storage_limit_task = None;
-            return;
-        }
-        if self.storage_limit_task.is_some() {
-            return;
-        }
-        let limits = self.storage_limits(&desired.pod);
-        if !limits.is_empty() {
-            let context = Arc::clone(&self.context);
-            let pod = Arc::clone(&desired.pod);
-            let uid = self.uid.clone();
-            let waker = self.event_sender.clone();
+/// Owns the task that measures the pod's disk usage.
+pub struct StorageMonitor {
+    handle: Arc<PodHandle>,
+    pods: Arc<dyn Pods>,
+    cache: Arc<RwLock<ObjectCache>>,
 
-            let task = move || {
-                monitor_usage(Arc::clone(&context), Arc::clone(&pod), uid.clone(), limits.clone(), waker.clone())
-            };
-            let task = restart_on_panic("pod-storage-limits", task);
-            self.storage_limit_task = Some(AbortOnDropHandle::new(spawn_in_span(task)));
+    task: Option<AbortOnDropHandle<()>>,
+}
+
+impl StorageMonitor {
+    pub fn new(context: &WorkerContext, handle: &Arc<PodHandle>) -> Self {
+        Self {
+            handle: Arc::clone(handle),
+            pods: Arc::clone(&context.pods),
+            cache: Arc::clone(&context.cache),
+            task: None,
         }
     }
 
-    fn storage_limits(&self, pod: &Pod) -> Vec<StorageLimit> {
+    /// Starts the task unless it runs or the pod has no limit.
+    pub fn ensure_running(&mut self, pod: &Arc<Pod>, paths: &VolumePaths) {
+        if self.task.is_some() {
+            return;
+        }
+
+        let limits = self.limits(pod, paths);
+        if limits.is_empty() {
+            return;
+        }
+
+        let meter = UsageMeter {
+            pods: Arc::clone(&self.pods),
+            cache: Arc::clone(&self.cache),
+            pod: Arc::clone(pod),
+            uid: self.handle.uid.clone(),
+            limits,
+            waker: self.handle.waker.clone(),
+        };
+        let task = restart_on_panic("pod-storage-limits", move || meter.clone().run());
+        self.task = Some(AbortOnDropHandle::new(spawn_in_span(task)));
+    }
+
+    fn limits(&self, pod: &Pod, paths: &VolumePaths) -> Vec<StorageLimit> {
         let volumes = volumes::empty_dir_limits(pod).into_iter().filter_map(|(name, bytes, declared)| {
-            let dirs = vec![self.volume_paths.get(&name)?.clone()];
+            let dirs = vec![paths.get(&name)?.clone()];
             Some(StorageLimit { scope: LimitScope::Volume(name), dirs, bytes, declared })
         });
         let mut all: Vec<StorageLimit> = volumes.collect();
+
         for container in pod.spec.iter().flat_map(main_containers) {
             let limits = container.resources.as_ref().and_then(|resources| resources.limits.as_ref());
             if let Some((bytes, declared)) = limits.and_then(|limits| parse_limit(&limits.get(EPHEMERAL_STORAGE)?.0)) {
@@ -132,16 +154,17 @@ impl Worker {
                 all.push(StorageLimit { scope, dirs: Vec::new(), bytes, declared });
             }
         }
+
         let json = pod.spec.as_ref().map(serde_json::to_value).and_then(Result::ok).unwrap_or_default();
         let pod_limit = raftsman_api::pod::limits(&json)
             .get(EPHEMERAL_STORAGE)
             .and_then(|pod_limit| parse_limit(&pod_limit.to_string()));
         if let Some((bytes, declared)) = pod_limit {
-            let pod_dir = self.context.pods.pod_dir(&self.uid);
+            let pod_dir = self.pods.pod_dir(&self.handle.uid);
             let dirs = volumes::shared_writable_paths(&pod_dir);
             all.push(StorageLimit { scope: LimitScope::Pod, dirs, bytes, declared: declared.clone() });
 
-            if is_tenant_pod(pod, &self.context.cache.read()) {
+            if is_tenant_pod(pod, &self.cache.read()) {
                 // The previous instance of each container is kept too.
                 let bytes = bytes.saturating_mul(2).saturating_add(RECORD_BYTES);
                 all.push(StorageLimit {
@@ -152,55 +175,42 @@ impl Worker {
                 });
             }
         }
+
         all
     }
 
-    /// Whether the pod's volumes are set up and it is not terminating.
-    pub(super) fn uses_volumes(&self, desired: &DesiredPod, observed: Option<&ObservedPod>) -> bool {
-        let is_terminating =
-            desired.orphan || self.state.terminal.is_some() || desired.pod.metadata.deletion_timestamp.is_some();
-        !is_terminating
-            && observed.is_some_and(|observed| !observed.released)
-            && self.state.volumes == VolumeState::Ready
-    }
-
-    pub(super) fn on_storage_finding(&mut self, finding: StorageFinding) {
-        let pod = Arc::clone(&self.desired.borrow().pod);
-        let is_tenant = is_tenant_pod(&pod, &self.context.cache.read());
+    pub fn on_finding(&self, state: &mut PodWorkerState, finding: StorageFinding) {
+        let pod = self.handle.current_pod();
+        let is_tenant = is_tenant_pod(&pod, &self.cache.read());
 
         match finding {
             StorageFinding::Exceeds(message) => {
-                self.terminate(Termination {
-                    reason: EVICTED,
-                    message,
-                    grace: EVICTION_GRACE_PERIOD,
-                    is_disruption: false,
-                    is_final: true,
-                });
+                self.handle.terminate(
+                    state,
+                    Termination {
+                        reason: EVICTED,
+                        message,
+                        grace: EVICTION_GRACE_PERIOD,
+                        is_disruption: false,
+                        is_final: true,
+                    },
+                );
             }
             StorageFinding::Unmeasured(scope) if is_tenant => {
                 let message = format!("Cannot measure {scope}: it has over {MAX_ENTRIES} files, or too long a path. ");
-                self.on_storage_finding(StorageFinding::Exceeds(message));
+                self.on_finding(state, StorageFinding::Exceeds(message));
             }
             StorageFinding::Unmeasured(scope) => {
                 let key = (scope.clone(), "VolumeNotMeasured".to_owned(), 0);
-                if self.state.emitted_events.insert(key) {
-                    self.emit_event(&pod, None, EventMessage::not_measured(&scope, MAX_ENTRIES));
+                if state.emitted_events.insert(key) {
+                    self.handle.emit_event(&pod, None, EventMessage::not_measured(&scope, MAX_ENTRIES));
                 }
             }
         }
     }
 
-    /// Terminates the pod on the node's initiative.
-    pub(super) fn terminate(&mut self, termination: Termination) {
-        if self.state.terminal.is_some() {
-            return;
-        }
-        let pod = Arc::clone(&self.desired.borrow().pod);
-        self.emit_event(&pod, None, EventMessage::terminated(termination.reason, termination.message.clone()));
-        self.state.terminal =
-            termination.is_final.then(|| (termination.reason.to_owned(), termination.message.clone()));
-        self.state.termination = Some(termination);
+    pub fn stop(&mut self) {
+        self.task = None;
     }
 }
 
@@ -219,47 +229,58 @@ fn volume_of<'a>(pod: &'a Pod, file: &DeletedFile) -> Option<&'a Volume> {
     pod.spec.as_ref()?.volumes.iter().flatten().find(|volume| volume.name == mount.name)
 }
 
-/// Only a tenant's deleted files count. The kubelet ignores them, and other pods' limits may rely on that.
-async fn deleted_files(context: &WorkerContext, pod: &Pod, uid: &str) -> DeletedFiles {
-    let is_tenant = is_tenant_pod(pod, &context.cache.read());
-    if !is_tenant {
-        return DeletedFiles::default();
-    }
-
-    let result = context.pods.deleted_files(uid, MAX_ENTRIES).await;
-    result.inspect_err(|error| tracing::warn!(%error, "failed to measure the pod's deleted files")).unwrap_or_default()
-}
-
-async fn monitor_usage(
-    context: Arc<WorkerContext>,
+/// What the task uses.
+#[derive(Clone)]
+struct UsageMeter {
+    pods: Arc<dyn Pods>,
+    cache: Arc<RwLock<ObjectCache>>,
     pod: Arc<Pod>,
     uid: String,
     limits: Vec<StorageLimit>,
     waker: mpsc::Sender<WorkerEvent>,
-) {
-    let needs_writable_paths = limits.iter().any(|limits| !matches!(limits.scope, LimitScope::Volume(_)));
-    loop {
-        let start = Instant::now();
-        let written = if needs_writable_paths {
-            context.pods.writable_paths(&uid).await.unwrap_or_default()
-        } else {
-            BTreeMap::new()
-        };
-        let deleted = deleted_files(&context, &pod, &uid).await;
+}
 
-        let pod = Arc::clone(&pod);
-        let limits = limits.clone();
-        let findings = try_catch_blocking(move || {
-            limits.iter().filter_map(|limit| check_limit(limit, &pod, &written, &deleted)).collect::<Vec<_>>()
-        })
-        .await;
-        let findings = findings.map_err(|panic| panic.record("pod-worker", "measuring disk usage"));
-        for finding in findings.unwrap_or_default() {
-            if waker.send(WorkerEvent::StorageMeasured(finding)).await.is_err() {
-                return;
+impl UsageMeter {
+    async fn run(self) {
+        let needs_writable_paths = self.limits.iter().any(|limit| !matches!(limit.scope, LimitScope::Volume(_)));
+
+        loop {
+            let start = Instant::now();
+            let written = if needs_writable_paths {
+                self.pods.writable_paths(&self.uid).await.unwrap_or_default()
+            } else {
+                BTreeMap::new()
+            };
+            let deleted = self.deleted_files().await;
+
+            let pod = Arc::clone(&self.pod);
+            let limits = self.limits.clone();
+            let findings = try_catch_blocking(move || {
+                limits.iter().filter_map(|limit| check_limit(limit, &pod, &written, &deleted)).collect::<Vec<_>>()
+            })
+            .await;
+            let findings = findings.map_err(|panic| panic.record("pod-worker", "measuring disk usage"));
+            for finding in findings.unwrap_or_default() {
+                if self.waker.send(WorkerEvent::StorageMeasured(finding)).await.is_err() {
+                    return;
+                }
             }
+
+            tokio::time::sleep(MEASURE_INTERVAL.max(start.elapsed().saturating_mul(MIN_IDLE_RATIO))).await;
         }
-        tokio::time::sleep(MEASURE_INTERVAL.max(start.elapsed().saturating_mul(MIN_IDLE_RATIO))).await;
+    }
+
+    /// Only a tenant's deleted files count. The kubelet ignores them, and other pods' limits may rely on that.
+    async fn deleted_files(&self) -> DeletedFiles {
+        let is_tenant = is_tenant_pod(&self.pod, &self.cache.read());
+        if !is_tenant {
+            return DeletedFiles::default();
+        }
+
+        let result = self.pods.deleted_files(&self.uid, MAX_ENTRIES).await;
+        result
+            .inspect_err(|error| tracing::warn!(%error, "failed to measure the pod's deleted files"))
+            .unwrap_or_default()
     }
 }
 

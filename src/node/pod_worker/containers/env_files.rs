@@ -1,10 +1,9 @@
 //! Reads the files that a container's environment variables refer to (`fileKeyRef`).
 
-use super::worker::Worker;
-use crate::spec::EnvFiles;
+use crate::spec::{EnvFileError, EnvFiles, SpecError};
 use k8s_openapi::api::core::v1::Container;
-use raftsman_node_objects::pod::SpecError;
 use raftsman_node_volumes as volumes;
+use raftsman_runtime::interface::Pods;
 use raftsman_util::panic_guard::try_catch_blocking;
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -13,17 +12,16 @@ use std::path::Path;
 /// Limit for all of a container's env files together; the same as for a ConfigMap.
 const MAX_TOTAL_BYTES: u64 = 1 << 20;
 
-impl Worker {
-    /// The files are in the pod's local directories, so reading never waits for a remote server.
-    pub(super) async fn env_files(&self, container: &Container) -> Result<EnvFiles, SpecError> {
-        let referenced: BTreeSet<_> =
-            EnvFiles::selectors(container).map(|file| (file.volume_name.clone(), file.path.clone())).collect();
-        if referenced.is_empty() {
-            return Ok(EnvFiles::default());
-        }
-        let dir = self.context.pods.pod_dir(&self.uid);
-        try_catch_blocking(move || read_files(&dir, referenced)).await.map_err(|panic| SpecError(panic.to_string()))?
+/// The files are in the pod's local directories, so reading never waits for a remote server.
+pub async fn read(pods: &dyn Pods, uid: &str, container: &Container) -> Result<EnvFiles, SpecError> {
+    let referenced: BTreeSet<_> =
+        EnvFiles::selectors(container).map(|file| (file.volume_name.clone(), file.path.clone())).collect();
+    if referenced.is_empty() {
+        return Ok(EnvFiles::default());
     }
+
+    let dir = pods.pod_dir(uid);
+    try_catch_blocking(move || read_files(&dir, referenced)).await?
 }
 
 fn read_files(dir: &Path, referenced: BTreeSet<(String, String)>) -> Result<EnvFiles, SpecError> {
@@ -31,21 +29,21 @@ fn read_files(dir: &Path, referenced: BTreeSet<(String, String)>) -> Result<EnvF
     let mut remaining = MAX_TOTAL_BYTES;
 
     for (volume, path) in referenced {
-        let failed = |message: String| SpecError(format!("file {path:?} of volume {volume:?}: {message}"));
+        let failed = |source| SpecError::EnvFile { volume: volume.clone(), path: path.clone(), source };
         // A pod stored by an earlier version may have any string here.
         if !raftsman_apimachinery::format::dns_label(&volume).is_empty() {
-            return Err(failed("invalid volume name".to_owned()));
+            return Err(failed(EnvFileError::InvalidVolumeName));
         }
 
         let subpath = Path::new(path.trim_start_matches('/'));
         match raftsman_runtime::read_subpath(&volumes::fault_disk::empty_dir_path(dir, &volume), subpath, remaining) {
             Ok(bytes) => {
                 remaining = remaining.saturating_sub(bytes.len() as u64);
-                let text = String::from_utf8(bytes).map_err(|_| failed("not valid UTF-8".to_owned()))?;
+                let text = String::from_utf8(bytes).map_err(|_| failed(EnvFileError::NotUtf8))?;
                 files.texts.insert((volume, path), text);
             }
             Err(error) if error.kind() == ErrorKind::NotFound => {}
-            Err(error) => return Err(failed(error.to_string())),
+            Err(error) => return Err(failed(EnvFileError::Read(error))),
         }
     }
 
