@@ -40,11 +40,22 @@ pub(crate) struct DeviceNode {
     owner: (u32, u32),
 }
 
-/// Whether it is a character device, and its major and minor number.
-fn identify(file: &Metadata) -> Option<(bool, u64, u64)> {
+/// What tells one device from another.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct DeviceId {
+    character: bool,
+    major: u64,
+    minor: u64,
+}
+
+fn identify(file: &Metadata) -> Option<DeviceId> {
     let kind = file.file_type();
     let is_device = kind.is_char_device() || kind.is_block_device();
-    is_device.then(|| (kind.is_char_device(), major(file.rdev()), minor(file.rdev())))
+    is_device.then(|| DeviceId {
+        character: kind.is_char_device(),
+        major: major(file.rdev()),
+        minor: minor(file.rdev()),
+    })
 }
 
 impl NodeSpec {
@@ -57,7 +68,7 @@ impl NodeSpec {
         let source = self.source();
         let (identity, on_host) = match (self.r#type.as_deref(), self.major, fs::metadata(source)) {
             (Some(kind @ ("b" | "c" | "u")), Some(major @ 1..), on_host) => {
-                ((kind != "b", major, self.minor.unwrap_or(0)), on_host.ok())
+                (DeviceId { character: kind != "b", major, minor: self.minor.unwrap_or(0) }, on_host.ok())
             }
             (.., Err(error)) => return Err(DeviceError::io(source, error)),
             (.., Ok(file)) if file.file_type().is_fifo() => return Ok(None),
@@ -70,7 +81,7 @@ impl NodeSpec {
         let on_host = on_host.filter(|file| identify(file) == Some(identity));
         let (mode, uid, gid) = on_host.map_or((DEFAULT_MODE, 0, 0), |file| (file.mode(), file.uid(), file.gid()));
         let read_only = self.permissions.as_deref().is_some_and(|given| !given.is_empty() && !given.contains('w'));
-        let (character, major, minor) = identity;
+        let DeviceId { character, major, minor } = identity;
 
         Ok(Some(DeviceNode {
             path: self.path.clone(),
@@ -132,7 +143,8 @@ mod tests {
         let written = fs::write(&path, "x");
         raftsman_sys::unmount_below(&[pod.path()]).unwrap();
         let file = file.unwrap();
-        assert_eq!((identify(&file), file.mode() & 0o777, file.gid()), (Some((true, 1, 3)), 0o640, 44));
+        assert_eq!(identify(&file), Some(DeviceId { character: true, major: 1, minor: 3 }));
+        assert_eq!((file.mode() & 0o777, file.gid()), (0o640, 44));
         assert!(written.is_ok());
     }
 }

@@ -77,9 +77,17 @@ fn is_tmpfs_mount(dir: &Path) -> Result<bool, VolumeError> {
     Ok(metadata.dev() != parent.dev() && kind.filesystem_type() == TMPFS_MAGIC)
 }
 
-/// Returns the pod's disk-backed emptyDirs that have a `sizeLimit`: name, limit in bytes, and limit as declared. A
-/// tmpfs enforces its own limit.
-pub fn empty_dir_limits(pod: &Pod) -> Vec<(String, u64, String)> {
+/// The `sizeLimit` of an emptyDir.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct EmptyDirLimit {
+    pub name: String,
+    pub bytes: u64,
+    /// The quantity as the pod states it.
+    pub declared: String,
+}
+
+/// Returns the pod's disk-backed emptyDirs that have a `sizeLimit`. A tmpfs enforces its own limit.
+pub fn empty_dir_limits(pod: &Pod) -> Vec<EmptyDirLimit> {
     let volumes = pod.spec.as_ref().and_then(|spec| spec.volumes.as_deref()).unwrap_or_default();
     let limited = volumes.iter().filter_map(|volume| {
         let source = volume.empty_dir.as_ref()?;
@@ -87,7 +95,7 @@ pub fn empty_dir_limits(pod: &Pod) -> Vec<(String, u64, String)> {
         let on_disk = source.medium.as_deref().unwrap_or_default().is_empty();
         let bytes = limit.0.parse().ok().map(Quantity::value).and_then(|bytes| u64::try_from(bytes).ok())?;
         // Zero means no limit.
-        (on_disk && bytes > 0).then(|| (volume.name.clone(), bytes, limit.0.clone()))
+        (on_disk && bytes > 0).then(|| EmptyDirLimit { name: volume.name.clone(), bytes, declared: limit.0.clone() })
     });
     limited.collect()
 }
@@ -96,12 +104,12 @@ impl EmptyDir {
     /// The smallest of the node's allocatable memory, the pod's memory limit and `sizeLimit`.
     fn tmpfs_size(&self, context: &VolumeContext) -> i64 {
         let machine = i64::try_from(context.downward.memory).unwrap_or(i64::MAX);
-        let (_, _, pod) = pod_limits(&context.pod);
+        let pod_limit = pod_limits(&context.pod).memory;
 
         let quantities = [context.downward.allocatable.get("memory"), self.0.size_limit.as_ref()];
         let limits = quantities.into_iter().flatten().filter_map(|limit| limit.0.parse().ok()).map(Quantity::value);
 
-        limits.chain(pod).filter(|limit| *limit > 0).fold(machine, i64::min)
+        limits.chain(pod_limit).filter(|limit| *limit > 0).fold(machine, i64::min)
     }
 }
 

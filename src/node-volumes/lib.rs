@@ -47,7 +47,7 @@ pub use claim::{has_csi_volumes, has_fenceable_volumes, token_requests, waiting_
 pub use csi::{CsiDrivers, CsiError, FencingError, FencingOutcome, PluginHandler, PodFencing, maintain_volumes};
 pub use devices::{BoundDevice, devices};
 pub use directories::{Deletion, Directories};
-pub use empty_dir::empty_dir_limits;
+pub use empty_dir::{EmptyDirLimit, empty_dir_limits};
 pub use error::{HostError, InvalidVolume, MissingObject, NotIssued, NotReady, VolumeError};
 pub use git_repo::GitError;
 pub use image::images;

@@ -29,17 +29,15 @@ pub struct ResourceAmounts {
 
 /// A missing request defaults to the limit.
 fn parse_amounts(resources: Option<&ResourceRequirements>) -> ResourceAmounts {
-    let amount = |limits: bool, name: &str| -> Option<Quantity> {
-        let list = resources.and_then(|all| if limits { all.limits.as_ref() } else { all.requests.as_ref() })?;
-        list.get(name)?.0.parse().ok()
-    };
+    let limit = |name: &str| -> Option<Quantity> { resources?.limits.as_ref()?.get(name)?.0.parse().ok() };
+    let request = |name: &str| -> Option<Quantity> { resources?.requests.as_ref()?.get(name)?.0.parse().ok() };
 
-    let cpu_limit = amount(true, "cpu").map(Quantity::milli_value).filter(|amount| *amount > 0);
-    let memory_limit = amount(true, "memory").map(Quantity::value).filter(|amount| *amount > 0);
+    let cpu_limit = limit("cpu").map(Quantity::milli_value).filter(|amount| *amount > 0);
+    let memory_limit = limit("memory").map(Quantity::value).filter(|amount| *amount > 0);
     ResourceAmounts {
-        cpu_request: amount(false, "cpu").map(Quantity::milli_value).or(cpu_limit),
+        cpu_request: request("cpu").map(Quantity::milli_value).or(cpu_limit),
         cpu_limit,
-        memory_request: amount(false, "memory").map(Quantity::value).or(memory_limit),
+        memory_request: request("memory").map(Quantity::value).or(memory_limit),
         memory_limit,
     }
 }
@@ -161,18 +159,26 @@ pub fn oom_score_adj(class: QosClass, request: i64, capacity: u64) -> i32 {
 /// Each container's equal share of the pod-level memory request that no container requests itself.
 fn unclaimed_memory_share(pod: &Pod) -> i64 {
     let Some(requested) = pod_level_amounts(pod).and_then(|pod_level| pod_level.memory_request) else { return 0 };
-    let claimed = aggregate(pod, |amounts| amounts.memory_request, false).unwrap_or(0);
+    let claimed = aggregate(pod, |amounts| amounts.memory_request, MissingAmount::Zero).unwrap_or(0);
     let containers = i64::try_from(all_container_amounts(pod).len()).unwrap_or(i64::MAX).max(1);
     requested.saturating_sub(claimed).max(0) / containers
 }
 
+/// What a container that lacks an amount contributes to the pod's.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum MissingAmount {
+    Zero,
+    /// The pod has no such amount either.
+    Unlimited,
+}
+
 /// Returns the sum over regular and sidecar containers, or the peak during initialization if that is greater: an init
-/// container runs beside the sidecars before it. With `require_all`, returns `None` if any container lacks the amount.
-fn aggregate(pod: &Pod, amount: fn(&ResourceAmounts) -> Option<i64>, require_all: bool) -> Option<i64> {
+/// container runs beside the sidecars before it.
+fn aggregate(pod: &Pod, amount: fn(&ResourceAmounts) -> Option<i64>, missing: MissingAmount) -> Option<i64> {
     let spec = pod.spec.as_ref();
     let init = spec.and_then(|spec| spec.init_containers.as_deref()).unwrap_or_default();
     let main = spec.into_iter().flat_map(main_containers);
-    let missing = (!require_all).then_some(0);
+    let missing = (missing == MissingAmount::Zero).then_some(0);
     let amount = |container: &Container| amount(&parse_amounts(container.resources.as_ref())).or(missing);
 
     let mut running = 0_i64;
@@ -197,15 +203,29 @@ fn aggregate(pod: &Pod, amount: fn(&ResourceAmounts) -> Option<i64>, require_all
 pub fn pod_amounts(pod: &Pod) -> ResourceAmounts {
     let own = pod_level_amounts(pod).unwrap_or_default();
     ResourceAmounts {
-        cpu_request: own.cpu_request.or_else(|| aggregate(pod, |amounts| amounts.cpu_request, false)),
-        cpu_limit: own.cpu_limit.or_else(|| aggregate(pod, |amounts| amounts.cpu_limit, true)),
-        memory_request: own.memory_request.or_else(|| aggregate(pod, |amounts| amounts.memory_request, false)),
-        memory_limit: own.memory_limit.or_else(|| aggregate(pod, |amounts| amounts.memory_limit, true)),
+        cpu_request: own.cpu_request.or_else(|| aggregate(pod, |amounts| amounts.cpu_request, MissingAmount::Zero)),
+        cpu_limit: own.cpu_limit.or_else(|| aggregate(pod, |amounts| amounts.cpu_limit, MissingAmount::Unlimited)),
+        memory_request: own
+            .memory_request
+            .or_else(|| aggregate(pod, |amounts| amounts.memory_request, MissingAmount::Zero)),
+        memory_limit: own
+            .memory_limit
+            .or_else(|| aggregate(pod, |amounts| amounts.memory_limit, MissingAmount::Unlimited)),
     }
 }
 
-/// Returns the CPU shares, CPU quota and memory limit of the pod's cgroup, which include `spec.overhead`.
-pub fn pod_limits(pod: &Pod) -> (Option<u64>, Option<i64>, Option<i64>) {
+/// The CPU and memory settings of a pod's cgroup.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PodLimits {
+    pub cpu_shares: Option<u64>,
+    /// In microseconds per CFS period.
+    pub cpu_quota: Option<i64>,
+    /// In bytes.
+    pub memory: Option<i64>,
+}
+
+/// Returns the settings of the pod's cgroup, which include `spec.overhead`.
+pub fn pod_limits(pod: &Pod) -> PodLimits {
     let amounts = pod_amounts(pod);
     let overhead = pod.spec.as_ref().and_then(|spec| spec.overhead.as_ref());
     // A BestEffort pod keeps the minimum CPU shares.
@@ -214,9 +234,9 @@ pub fn pod_limits(pod: &Pod) -> (Option<u64>, Option<i64>, Option<i64>) {
     let cpu = overhead("cpu").map_or(0, Quantity::milli_value);
     let memory = overhead("memory").map_or(0, Quantity::value);
 
-    (
-        amounts.cpu_request.map(|request| shares(request.saturating_add(cpu))),
-        amounts.cpu_limit.map(|limit| quota(limit.saturating_add(cpu))),
-        amounts.memory_limit.map(|limit| limit.saturating_add(memory)),
-    )
+    PodLimits {
+        cpu_shares: amounts.cpu_request.map(|request| shares(request.saturating_add(cpu))),
+        cpu_quota: amounts.cpu_limit.map(|limit| quota(limit.saturating_add(cpu))),
+        memory: amounts.memory_limit.map(|limit| limit.saturating_add(memory)),
+    }
 }

@@ -46,7 +46,10 @@ fn limits_are_in_the_kernels_units() {
 
     let none = resources::limits(&pod, &containers[1], 1 << 30);
     assert_eq!((none.cpu_shares, none.cpu_quota, none.memory, none.oom_score_adj), (Some(2), None, None, Some(999)));
-    assert_eq!(resources::pod_limits(&pod), (Some(256), None, None));
+    assert_eq!(
+        resources::pod_limits(&pod),
+        resources::PodLimits { cpu_shares: Some(256), cpu_quota: None, memory: None }
+    );
 
     for (class, request, expected) in [
         (QosClass::Guaranteed, 1, -997),
@@ -68,7 +71,10 @@ fn applies_pod_level_resources() {
         ],
     }));
 
-    assert_eq!(resources::pod_limits(&shared), (Some(1024), Some(200_000), Some(512 << 20)));
+    assert_eq!(
+        resources::pod_limits(&shared),
+        resources::PodLimits { cpu_shares: Some(1024), cpu_quota: Some(200_000), memory: Some(512 << 20) }
+    );
 
     let containers = &shared.spec.as_ref().unwrap().containers;
     let [own, none] = [0, 1].map(|at| resources::limits(&shared, &containers[at], 1 << 30));
@@ -94,7 +100,10 @@ fn pod_cgroup_fits_init_containers_beside_sidecars_and_the_overhead() {
         ],
         "containers": [{"name": "c", "resources": limits("20Mi")}],
     }));
-    assert_eq!(resources::pod_limits(&pod), (Some(256), Some(25_000), Some(111 << 20)));
+    assert_eq!(
+        resources::pod_limits(&pod),
+        resources::PodLimits { cpu_shares: Some(256), cpu_quota: Some(25_000), memory: Some(111 << 20) }
+    );
 }
 
 #[test]

@@ -3,8 +3,8 @@
 use crate::credentials::{IssuedCredentials, Token, TokenRequest};
 use crate::testing::FakePods;
 use crate::{
-    Content, File, PodFencing, Usage, VolumeContext, VolumeHost, atomic_writer, empty_dir_limits, refresh,
-    resolve_mounts, set_up, usage,
+    Content, EmptyDirLimit, File, PodFencing, Usage, VolumeContext, VolumeHost, atomic_writer, empty_dir_limits,
+    refresh, resolve_mounts, set_up, usage,
 };
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::RwLock;
@@ -433,7 +433,10 @@ fn only_disk_backed_empty_dirs_have_limits() {
         {"name": "small", "emptyDir": {"sizeLimit": "2Mi"}},
         {"name": "memory", "emptyDir": {"medium": "Memory", "sizeLimit": "1Mi"}},
     ]));
-    assert_eq!(empty_dir_limits(&pod), [("small".to_owned(), 2 << 20, "2Mi".to_owned())]);
+    assert_eq!(
+        empty_dir_limits(&pod),
+        [EmptyDirLimit { name: "small".to_owned(), bytes: 2 << 20, declared: "2Mi".to_owned() }]
+    );
 }
 
 #[test]

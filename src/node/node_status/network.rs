@@ -1,6 +1,6 @@
 //! Network conditions and annotations of the Node.
 
-use super::node::condition;
+use super::node::{ConditionStatus, condition};
 use crate::network::{NetworkStatus, NetworkStatusReceiver};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, NodeCondition};
@@ -123,12 +123,24 @@ fn set_path_failures(node: &mut Node, failures: Option<&[String]>, since: Timest
     let condition = match failures {
         None => NodeCondition {
             status: "Unknown".to_owned(),
-            ..condition(PEERS_UNREACHABLE, false, "NotTested", "the paths to other nodes are being tested", since)
+            ..condition(
+                PEERS_UNREACHABLE,
+                ConditionStatus::False,
+                "NotTested",
+                "the paths to other nodes are being tested",
+                since,
+            )
         },
-        Some([]) => {
-            condition(PEERS_UNREACHABLE, false, "NoPathFailed", "no test of a path to another node fails", since)
+        Some([]) => condition(
+            PEERS_UNREACHABLE,
+            ConditionStatus::False,
+            "NoPathFailed",
+            "no test of a path to another node fails",
+            since,
+        ),
+        Some(failures) => {
+            condition(PEERS_UNREACHABLE, ConditionStatus::True, "PathFailed", &failures.join("; "), since)
         }
-        Some(failures) => condition(PEERS_UNREACHABLE, true, "PathFailed", &failures.join("; "), since),
     };
 
     node.status.get_or_insert_default().conditions.get_or_insert_default().push(condition);

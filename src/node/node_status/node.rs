@@ -88,24 +88,45 @@ fn handlers(machine: &MachineInfo, kubelet: &KubeletConfig) -> Vec<NodeRuntimeHa
     [""].into_iter().chain(kubelet.handlers()).map(handler).collect()
 }
 
-pub(super) fn condition(kind: &str, is_true: bool, reason: &str, message: &str, since: Timestamp) -> NodeCondition {
+#[derive(Clone, Copy)]
+pub(super) enum ConditionStatus {
+    True,
+    False,
+}
+
+impl ConditionStatus {
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::True => "True",
+            Self::False => "False",
+        }
+    }
+}
+
+pub(super) fn condition(
+    kind: &str,
+    status: ConditionStatus,
+    reason: &str,
+    message: &str,
+    since: Timestamp,
+) -> NodeCondition {
     NodeCondition {
         last_heartbeat_time: Some(to_meta_time(since)),
         last_transition_time: Some(to_meta_time(since)),
         message: Some(message.to_owned()),
         reason: Some(reason.to_owned()),
-        status: if is_true { "True" } else { "False" }.to_owned(),
+        status: status.as_str().to_owned(),
         type_: kind.to_owned(),
     }
 }
 
 fn ready_condition(network: Result<(), Option<&str>>, since: Timestamp) -> NodeCondition {
     let Err(problem) = network else {
-        return condition("Ready", true, "KubeletReady", "the agent is posting ready status", since);
+        return condition("Ready", ConditionStatus::True, "KubeletReady", "the agent is posting ready status", since);
     };
     let problem = problem.unwrap_or("the agent is starting, or the node has no podCIDR yet");
     let message = format!("container runtime network not ready: {problem}");
-    condition("Ready", false, "KubeletNotReady", &message, since)
+    condition("Ready", ConditionStatus::False, "KubeletNotReady", &message, since)
 }
 
 /// The masters apply the taints only when they create the Node.
@@ -188,13 +209,25 @@ pub fn build_node(
         conditions: Some(vec![
             condition(
                 "MemoryPressure",
-                false,
+                ConditionStatus::False,
                 "KubeletHasSufficientMemory",
                 "the node has sufficient memory available",
                 since,
             ),
-            condition("DiskPressure", false, "KubeletHasNoDiskPressure", "the node has no disk pressure", since),
-            condition("PIDPressure", false, "KubeletHasSufficientPID", "the node has sufficient PID available", since),
+            condition(
+                "DiskPressure",
+                ConditionStatus::False,
+                "KubeletHasNoDiskPressure",
+                "the node has no disk pressure",
+                since,
+            ),
+            condition(
+                "PIDPressure",
+                ConditionStatus::False,
+                "KubeletHasSufficientPID",
+                "the node has sufficient PID available",
+                since,
+            ),
             ready_condition(network, since),
         ]),
         // Masters and nodes dial this port for gRPC. It also serves the kubelet API.

@@ -75,7 +75,7 @@ fn pending_resize(input: &PlanInput<'_>) -> Option<Resize> {
     }
 
     let current = input.observed?.spec.size();
-    let (cpu_shares, cpu_quota, memory) = resources::pod_limits(input.pod);
+    let resources::PodLimits { cpu_shares, cpu_quota, memory } = resources::pod_limits(input.pod);
     let requested = PodSize { cpu_shares, cpu_quota, memory };
 
     // Containers that have yet to restart keep their old limits, so the pod must not shrink yet.

@@ -77,7 +77,7 @@ pub fn pod_spec(
         return Err(InvalidSpec::FqdnTooLong { fqdn: fqdn.clone() }.into());
     }
 
-    let (cpu_shares, cpu_quota, memory) = resources::pod_limits(pod);
+    let resources::PodLimits { cpu_shares, cpu_quota, memory } = resources::pod_limits(pod);
     let mut host_aliases = Vec::new();
     for alias in spec.host_aliases.iter().flatten() {
         let ip = alias.ip.parse().map_err(|source| InvalidSpec::HostAlias { ip: alias.ip.clone(), source })?;

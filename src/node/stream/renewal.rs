@@ -130,7 +130,7 @@ impl CertificateRenewer {
         loop {
             let order = orders.borrow_and_update().get(&self.node).cloned();
             let pems = self.identity.credentials().current();
-            let (is_due, is_urgent) = validity(&pems);
+            let RenewalNeed { is_due, is_urgent } = renewal_need(&pems);
 
             let mut delay = CHECK_INTERVAL;
             if is_due || (order.is_some() && order != handled) {
@@ -203,16 +203,22 @@ impl CertificateRenewer {
     }
 }
 
-/// Whether the certificate is due for renewal, and whether masters reject it or are about to.
-fn validity(pems: &Pems) -> (bool, bool) {
+#[derive(Default)]
+struct RenewalNeed {
+    is_due: bool,
+    /// The masters reject the certificate, or are about to.
+    is_urgent: bool,
+}
+
+fn renewal_need(pems: &Pems) -> RenewalNeed {
     let now = jiff::Timestamp::now().as_second();
     match (CertificateInfo::parse(&pems.certificate), CertificateInfo::parse(&pems.ca)) {
         (Ok(own), Ok(ca)) => {
             // One that has expired with the CA is not due by this host's copy of the CA, which masters have extended.
             let is_urgent = own.not_after < now || own.issuer_generation < ca.generation;
-            (is_urgent || own.is_due(&ca, now), is_urgent)
+            RenewalNeed { is_due: is_urgent || own.is_due(&ca, now), is_urgent }
         }
-        _ => (false, false),
+        _ => RenewalNeed::default(),
     }
 }
 

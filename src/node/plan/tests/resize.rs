@@ -25,7 +25,9 @@ fn started(pod: &Pod) -> ObservedPod {
     run.limits = resources::limits(pod, &pod.spec.as_ref().unwrap().containers[0], 1 << 30);
     let mut observed = sandbox(vec![run]);
     let size = resources::pod_limits(pod);
-    (observed.spec.cpu_shares, observed.spec.cpu_quota, observed.spec.memory) = size;
+    observed.spec.cpu_shares = size.cpu_shares;
+    observed.spec.cpu_quota = size.cpu_quota;
+    observed.spec.memory = size.memory;
     observed
 }
 
