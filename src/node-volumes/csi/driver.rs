@@ -2,7 +2,7 @@
 //!
 //! Mirrors Kubernetes' `pkg/volume/csi/csi_client.go`.
 
-use super::volume::{CsiVolume, Expansion, StringMap};
+use super::volume::{CsiVolume, Expansion, PublishParameters, StringMap};
 use crate::{CsiError, VolumeError};
 use raftsman_proto::csi::node_client::NodeClient;
 use raftsman_proto::csi::node_service_capability::{Type, rpc};
@@ -181,7 +181,7 @@ impl Driver {
         volume: &CsiVolume,
         capability: VolumeCapability,
         (staged, target): (Option<&Path>, &Path),
-        (context, secrets): (StringMap, StringMap),
+        PublishParameters { context, secrets }: PublishParameters,
     ) -> Result<(), VolumeError> {
         let request = NodePublishVolumeRequest {
             volume_id: volume.handle.clone(),

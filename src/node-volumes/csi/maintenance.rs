@@ -57,7 +57,7 @@ async fn republish(
     let driver = drivers.find(&volume.driver).await?;
     let uid = pod.metadata.uid.as_deref().unwrap_or_default();
     let paths = CsiPaths::new(volume, &driver, uid);
-    let parameters = volume.context(pod, tokens)?;
+    let parameters = volume.publish_parameters(pod, tokens)?;
 
     let _guard = drivers.lock_volume(&volume.driver, &volume.handle).await;
     drivers.check_mounted(uid, &volume.name, pods)?;

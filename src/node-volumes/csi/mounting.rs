@@ -6,7 +6,7 @@ use super::driver::Driver;
 use super::drivers::CsiDrivers;
 use super::fencing::PodFencing;
 use super::record::Record;
-use super::volume::{CsiVolume, StringMap, sha256_hex};
+use super::volume::{CsiVolume, PublishParameters, sha256_hex};
 use crate::blocking::block_on;
 use crate::{Content, CsiError, Volume, VolumeContext, VolumeError};
 use raftsman_node_host::DEFAULT_KUBELET_DIR;
@@ -86,7 +86,7 @@ impl CsiDrivers {
     ) -> Result<PathBuf, VolumeError> {
         let driver = self.find(&volume.driver).await?;
         let uid = context.pod.metadata.uid.as_deref().unwrap_or_default();
-        let parameters = volume.context(&context.pod, &context.tokens)?;
+        let parameters = volume.publish_parameters(&context.pod, &context.tokens)?;
         let paths = CsiPaths::new(volume, &driver, uid);
 
         let guard = self.lock_volume(&volume.driver, &volume.handle).await;
@@ -114,7 +114,7 @@ impl CsiDrivers {
         volume: &CsiVolume,
         paths: &CsiPaths,
         group: Option<u32>,
-        parameters: (StringMap, StringMap),
+        parameters: PublishParameters,
     ) -> Result<PathBuf, VolumeError> {
         let capability = volume.capability(driver.capabilities, group);
         if let Some(staged) = &paths.staged {

@@ -96,19 +96,7 @@ impl CsiDrivers {
             let present = sockets(&dir);
             let now = Instant::now();
 
-            let gone: Vec<Socket> = states.keys().filter(|socket| !present.contains(socket)).cloned().collect();
-            for socket in gone {
-                others.deregister(&socket.0);
-                let driver = match states.remove(&socket) {
-                    Some(SocketState::Driver(name)) => name,
-                    _ => continue,
-                };
-                if !states.values().any(|other| matches!(other, SocketState::Driver(name) if *name == driver)) {
-                    tracing::info!(driver, "CSI driver deregistered");
-                    self.remove(&driver);
-                    on_change(&driver);
-                }
-            }
+            self.deregister_absent(&mut states, &present, others.as_ref(), &on_change);
 
             for socket in present {
                 let failures = match states.get(&socket) {
@@ -145,27 +133,61 @@ impl CsiDrivers {
                         continue;
                     }
 
-                    let state = match result {
-                        Ok(Plugin::Other(name)) => {
-                            on_change(&name);
-                            SocketState::Other
-                        }
-                        Ok(Plugin::Csi(driver)) => {
-                            let name = driver.name.clone();
-                            tracing::info!(driver = name, node = driver.node_id, "CSI driver registered");
-                            self.add(driver);
-                            on_change(&name);
-                            SocketState::Driver(name)
-                        }
-                        Err(error) => {
-                            // Debug level, because a stale socket may remain for a long time.
-                            tracing::debug!(socket = %socket.0.display(), %error, "plugin registration failed");
-                            let failures = failures.saturating_add(1);
-                            SocketState::Failed(failures, Instant::now() + retry_delay(failures))
-                        }
-                    };
+                    let state = self.finish_registration(&socket, failures, result, &on_change);
                     states.insert(socket, state);
                 }
+            }
+        }
+    }
+
+    /// Forgets the sockets that are no longer `present`, and removes each driver whose last socket that was.
+    fn deregister_absent(
+        &self,
+        states: &mut BTreeMap<Socket, SocketState>,
+        present: &[Socket],
+        others: &dyn PluginHandler,
+        on_change: impl Fn(&str),
+    ) {
+        let gone: Vec<Socket> = states.keys().filter(|socket| !present.contains(socket)).cloned().collect();
+        for socket in gone {
+            others.deregister(&socket.0);
+            let driver = match states.remove(&socket) {
+                Some(SocketState::Driver(name)) => name,
+                _ => continue,
+            };
+            if !states.values().any(|other| matches!(other, SocketState::Driver(name) if *name == driver)) {
+                tracing::info!(driver, "CSI driver deregistered");
+                self.remove(&driver);
+                on_change(&driver);
+            }
+        }
+    }
+
+    /// Applies the result of a handshake, and returns the socket's new state. `failures` counts the earlier attempts.
+    fn finish_registration(
+        &self,
+        socket: &Socket,
+        failures: u32,
+        result: Result<Plugin, VolumeError>,
+        on_change: impl Fn(&str),
+    ) -> SocketState {
+        match result {
+            Ok(Plugin::Other(name)) => {
+                on_change(&name);
+                SocketState::Other
+            }
+            Ok(Plugin::Csi(driver)) => {
+                let name = driver.name.clone();
+                tracing::info!(driver = name, node = driver.node_id, "CSI driver registered");
+                self.add(driver);
+                on_change(&name);
+                SocketState::Driver(name)
+            }
+            Err(error) => {
+                // Debug level, because a stale socket may remain for a long time.
+                tracing::debug!(socket = %socket.0.display(), %error, "plugin registration failed");
+                let failures = failures.saturating_add(1);
+                SocketState::Failed(failures, Instant::now() + retry_delay(failures))
             }
         }
     }

@@ -20,6 +20,12 @@ pub type StringMap = BTreeMap<String, String>;
 /// The default lifetime of the tokens that a driver requests.
 const DEFAULT_TOKEN_EXPIRATION_SECONDS: i64 = 3600;
 
+/// The arguments of `NodePublishVolume` that depend on the pod.
+pub struct PublishParameters {
+    pub context: StringMap,
+    pub secrets: StringMap,
+}
+
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct CsiVolume {
     pub driver: String,
@@ -253,7 +259,7 @@ impl CsiVolume {
     /// # Errors
     ///
     /// A token is missing.
-    pub fn context(&self, pod: &Pod, tokens: &IssuedCredentials) -> Result<(StringMap, StringMap), VolumeError> {
+    pub fn publish_parameters(&self, pod: &Pod, tokens: &IssuedCredentials) -> Result<PublishParameters, VolumeError> {
         let mut context = self.attributes.clone();
         let mut secrets = self.publish_secrets.clone();
 
@@ -291,7 +297,7 @@ impl CsiVolume {
             all.insert("csi.storage.k8s.io/serviceAccount.tokens".to_owned(), text);
         }
 
-        Ok((context, secrets))
+        Ok(PublishParameters { context, secrets })
     }
 }
 
