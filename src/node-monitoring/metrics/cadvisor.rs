@@ -6,6 +6,7 @@ use super::exposition::{Exposition, Labels, Metric, Value, since_epoch};
 use super::interfaces::HostInterfaces;
 use super::pods::{PodSnapshot, RunningContainer};
 use raftsman_node_host::MachineInfo;
+use raftsman_runtime::interface::DeviceNumber;
 use raftsman_runtime::interface::{
     ActivityCounters, DiskCounters, InterfaceCounters, Limits, MemoryCounters, ThrottlingCounters,
 };
@@ -217,7 +218,7 @@ struct Rows {
     cgroups: Vec<(Labels, CgroupRow)>,
     disks: Vec<(Labels, DiskCounters)>,
     interfaces: Vec<(Labels, InterfaceCounters)>,
-    device_paths: HashMap<(u32, u32), String>,
+    device_paths: HashMap<DeviceNumber, String>,
 }
 
 impl Rows {
@@ -260,7 +261,7 @@ fn labels(values: [&str; 6]) -> Labels {
 }
 
 /// `/dev/NAME`, or `MAJOR:MINOR` if the kernel no longer has the device.
-fn device_path((major, minor): (u32, u32)) -> String {
+fn device_path(DeviceNumber { major, minor }: DeviceNumber) -> String {
     let target = std::fs::read_link(format!("/sys/dev/block/{major}:{minor}")).unwrap_or_default();
     target.file_name().map_or_else(|| format!("{major}:{minor}"), |name| format!("/dev/{}", name.to_string_lossy()))
 }

@@ -1,3 +1,4 @@
+use raftsman_runtime::interface::DeviceNumber;
 use raftsman_runtime::interface::{
     ActivityCounters, CounterScope, CounterSource, DiskCounters, InterfaceCounters, MemoryCounters, ResourceCounters,
     ThrottlingCounters, TrafficCounters,
@@ -34,7 +35,13 @@ impl CounterSource for FakeCounters {
             throttling: Some(ThrottlingCounters { periods: 10, throttled_periods: 4, throttled_nanos: 7000 }),
             tasks: self.tasks(),
             oom_kills: Some(0),
-            disks: vec![DiskCounters { device: (0, 0), reads: 1, writes: 2, read_bytes: 512, written_bytes: 1024 }],
+            disks: vec![DiskCounters {
+                device: DeviceNumber::default(),
+                reads: 1,
+                writes: 2,
+                read_bytes: 512,
+                written_bytes: 1024,
+            }],
         }
     }
 

@@ -11,6 +11,7 @@ use crate::plan::Termination;
 use crate::stream::{Outbox, SyncEvent};
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::RwLock;
+use raftsman_config::ShutdownGracePeriods;
 use raftsman_config::{HostConfig, KubeletConfig};
 use raftsman_node_objects::cache::{Name, ObjectCache};
 use raftsman_node_objects::pod::{is_static, is_terminal};
@@ -75,7 +76,9 @@ impl GracefulShutdown {
     /// Stops the node's pods if the machine is shutting down. First calls `on_begin` with the longest time that this
     /// takes.
     pub async fn run(&self, on_begin: impl FnOnce(Duration)) {
-        let Some((ordinary, critical)) = self.config.kubelet.shutdown_grace_periods() else { return };
+        let Some(ShutdownGracePeriods { ordinary, critical }) = self.config.kubelet.shutdown_grace_periods() else {
+            return;
+        };
         if !try_catch_blocking(self.is_host_shutting_down).await.unwrap_or(false) {
             return;
         }

@@ -1,16 +1,9 @@
 //! A witness's record of the vouches that it gave. A vouch extends a peer's fencing lease while no leader responds; see
 //! [`raftsman_api::fencing`]. Pure: time is passed in.
 
-use raftsman_api::heartbeat;
+use raftsman_api::heartbeat::{self, FALLBACK_AFTER, FALLBACK_HOLD_DOWN};
 use std::collections::HashMap;
 use std::time::Duration;
-
-/// At the shortest interval, a node calls `Renew` once its last acknowledged heartbeat is this old. The call then reaches
-/// the leader before it marks the node as unresponsive, at 1.45 s.
-const FALLBACK_AFTER: Duration = Duration::from_millis(1200);
-/// It keeps calling until acknowledgements have been on time for this long, so that a slow stream does not cause a TLS
-/// handshake every second.
-const FALLBACK_HOLD_DOWN: Duration = Duration::from_secs(5);
 
 /// When this node last vouched for each other node. It is kept in memory only: a restarted agent assumes that it vouched for
 /// all of them at its start.

@@ -3,7 +3,7 @@
 use crate::stream::{Identity, connect_channel};
 use k8s_openapi::api::core::v1::Node;
 use parking_lot::RwLock;
-use raftsman_logs::replicate::{CopyTargets, Target, ZONE_LABEL};
+use raftsman_logs::replicate::{ConnectError, CopyTargets, Target, ZONE_LABEL};
 use raftsman_node_objects::cache::{ObjectCache, internal_ips};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -44,8 +44,9 @@ impl CopyTargets for MasterTargets {
         !members.is_empty() && members.iter().all(|member| member != address)
     }
 
-    async fn connect(&self, address: &str) -> Result<Channel, String> {
-        let endpoint = self.identity.endpoint(address).map_err(|error| error.to_string())?;
-        connect_channel(&endpoint).await.map_err(|error| error.to_string())
+    async fn connect(&self, address: &str) -> Result<Channel, ConnectError> {
+        let endpoint = self.identity.endpoint(address)?;
+
+        Ok(connect_channel(&endpoint).await?)
     }
 }

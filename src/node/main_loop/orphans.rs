@@ -5,6 +5,7 @@ use crate::plan::ResizeState;
 use crate::pod_worker::DesiredPod;
 use k8s_openapi::api::core::v1::{Pod, PodSpec as DeclaredSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use raftsman_network::interface::PodAddresses;
 use raftsman_runtime::interface::PodStatus as ObservedPod;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -41,7 +42,7 @@ impl MainLoop {
         let by_uid: BTreeMap<&str, &ObservedPod> = running.iter().map(|pod| (pod.spec.uid.as_str(), pod)).collect();
         match self.context.network.attached().await {
             Ok(attached) => {
-                for (uid, ips) in attached {
+                for PodAddresses { uid, ips } in attached {
                     if self.workers.contains_key(&uid) || by_uid.contains_key(uid.as_str()) {
                         continue;
                     }

@@ -58,7 +58,7 @@ async fn watch_firewall(network: &dyn Network, status: &NetworkStatus, repaired:
 pub(super) async fn check_forwarding(network: &dyn Network, status: &NetworkStatus) {
     let blocker = match network.ensure_forwarding().await {
         Ok(()) => None,
-        Err(NetworkError::Blocked(blocker)) => Some(blocker),
+        Err(NetworkError::Blocked(blockage)) => Some(blockage.to_string()),
         Err(error) => {
             tracing::warn!(%error, "failed to check whether this host forwards pod traffic");
             return;

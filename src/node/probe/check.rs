@@ -7,7 +7,7 @@ use super::error::GetError;
 use super::http::{GetRequest, PROBE_USER_AGENT, TlsVerification, fetch, probe};
 use super::{ProbeResult, ProbeTarget, dial, grpc};
 use bytes::Bytes;
-use raftsman_runtime::interface::{AttachIo, ExecRequest, Pods, RuntimeError};
+use raftsman_runtime::interface::{AttachIo, ExecRequest, Pods};
 use std::net::{IpAddr, SocketAddr};
 use tokio::sync::mpsc;
 
@@ -136,7 +136,7 @@ async fn exec(pods: &dyn Pods, uid: &str, container: &str, command: &[String]) -
         Ok(0) => ProbeResult::Success,
         Ok(code) if text.is_empty() => ProbeResult::Failure(format!("command exited with code {code}")),
         Ok(_) => ProbeResult::Failure(text),
-        Err(RuntimeError::Transient(error)) => ProbeResult::Error(error),
+        Err(error) if error.is_transient() => ProbeResult::Error(error.to_string()),
         Err(error) => ProbeResult::Failure(error.to_string()),
     }
 }

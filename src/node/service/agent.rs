@@ -71,7 +71,7 @@ pub(super) fn to_status(error: &RuntimeError) -> Status {
     let text = error.to_string();
     match error {
         RuntimeError::NotFound(_) => Status::not_found(text),
-        RuntimeError::Transient(_) => Status::unavailable(text),
+        _ if error.is_transient() => Status::unavailable(text),
         _ => Status::invalid_argument(text),
     }
 }

@@ -3,7 +3,7 @@
 use super::error::{InvalidSpec, SpecError};
 use super::{DnsSettings, resolv_conf};
 use k8s_openapi::api::core::v1::{Pod, PodSpec as ApiPodSpec};
-use raftsman_apimachinery::sysctl::sysctl_host_namespace;
+use raftsman_apimachinery::sysctl::SysctlNamespace;
 use raftsman_node_objects::pod::{huge_pages, resources};
 use raftsman_node_objects::time::duration_from_secs;
 use raftsman_runtime::interface::PodSpec;
@@ -49,7 +49,8 @@ pub(super) fn sysctls(spec: &ApiPodSpec) -> impl Iterator<Item = (String, &str)>
 /// Returns an error message for the first sysctl that would affect the host rather than only the pod.
 pub fn forbidden_sysctl(pod: &Pod) -> Option<String> {
     let spec = pod.spec.as_ref()?;
-    let (name, _) = sysctls(spec).find(|(name, _)| !matches!(sysctl_host_namespace(spec, name), Some((_, false))))?;
+    let (name, _) = sysctls(spec)
+        .find(|(name, _)| SysctlNamespace::of(name).is_none_or(|namespace| namespace.is_shared_with_host(spec)))?;
     Some(format!("forbidden sysctl: {name:?} not allowlisted: it would affect the host"))
 }
 

@@ -5,6 +5,7 @@ use crate::probe::{DownloadError, download};
 use crate::stream::SyncEvent;
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::Mutex;
+use raftsman_apimachinery::yaml::decode_text;
 use raftsman_runtime::DirectoryWatch;
 use raftsman_util::atomic_file::{self, DEFAULT_MODE, Durability};
 use raftsman_util::panic_guard::{Backoff, try_catch_async, try_catch_blocking};
@@ -155,7 +156,7 @@ impl Sources {
         for path in paths {
             let location = path.display().to_string();
             let bytes = std::fs::read(&path).map_err(|error| error.to_string());
-            let text = bytes.and_then(|bytes| raftsman_apimachinery::yaml::decode_text(&bytes));
+            let text = bytes.and_then(|bytes| decode_text(&bytes).map_err(|error| error.to_string()));
             let declared = text.and_then(|text| parse_manifest(&text, &Origin::File(location.clone()), &self.node));
 
             let same = |a: &Pod, b: &Pod| {

@@ -11,19 +11,6 @@ use tokio::time::Instant;
 /// Used while this node announces load balancer addresses, which fail over as soon as its heartbeats are missed.
 const ANNOUNCER_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
 
-/// At the shortest interval, nodes send at the multiples of this period on the wall clock. A master then relays all their
-/// heartbeats in one request, which costs the leader one quorum round. A wrong clock only forfeits that saving.
-///
-/// Shorter than the interval, because a master pings a connection that has been silent for one second.
-const ALIGNED_PERIOD: Duration = Duration::from_millis(950);
-
-/// The time from `wall_clock`, counted from the Unix epoch, to the next multiple of [`ALIGNED_PERIOD`].
-fn aligned_delay(wall_clock: Duration) -> Duration {
-    let elapsed = wall_clock.as_nanos() % ALIGNED_PERIOD.as_nanos();
-
-    ALIGNED_PERIOD - Duration::from_nanos(u64::try_from(elapsed).unwrap_or_default())
-}
-
 /// When a heartbeat was sent.
 #[derive(Debug, Clone, Copy)]
 pub struct Sent {
@@ -86,7 +73,7 @@ impl Heartbeats {
         } else if !self.unacked.is_empty() {
             heartbeat::retry_delay(self.interval)
         } else if !self.is_scaled() {
-            aligned_delay(self.last_sent_wall_clock)
+            heartbeat::aligned_delay(self.last_sent_wall_clock)
         } else if self.last_sequence == 1 {
             heartbeat::first_delay(self.interval, self.phase)
         } else {
@@ -154,14 +141,14 @@ mod tests {
     async fn nodes_of_a_small_cluster_send_together_and_within_the_interval() {
         let announcers = watch::Sender::new(Announcers::new());
         let mut heartbeats = Heartbeats::new("n1", announcers.subscribe(), MIN_INTERVAL);
-        let period_start = ALIGNED_PERIOD * 1_900_000_000;
+        let period_start = heartbeat::ALIGNED_PERIOD * 1_900_000_000;
 
         for offset in (0..950_000).step_by(997).map(Duration::from_micros) {
             let sequence = heartbeats.next();
             heartbeats.last_sent_wall_clock = period_start + offset;
             heartbeats.acknowledge(sequence);
 
-            assert_eq!(offset + heartbeats.delay(), ALIGNED_PERIOD);
+            assert_eq!(offset + heartbeats.delay(), heartbeat::ALIGNED_PERIOD);
             assert!(heartbeats.delay() < MIN_INTERVAL);
         }
     }

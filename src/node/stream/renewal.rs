@@ -11,8 +11,8 @@ use raftsman_config::{HostConfig, Role};
 use raftsman_node_monitoring::metrics::OperationMetrics;
 use raftsman_node_objects::cache::ObjectCache;
 use raftsman_pki::{
-    CaBundle, CaRecord, CertificateInfo, HostKey, NODE_RENEWAL_PATH, Pems, PkiError, RenewalOrder, RenewalRequest,
-    RenewalResponse, host_client_config,
+    CaBundle, CaRecord, CertificateError, CertificateInfo, HostKey, NODE_RENEWAL_PATH, Pems, PkiError, RenewalOrder,
+    RenewalRequest, RenewalResponse, host_client_config,
 };
 use raftsman_util::{http1, task};
 use rand::seq::SliceRandom as _;
@@ -115,8 +115,7 @@ impl CertificateRenewer {
         let pems = self.identity.credentials().current();
         let wanted = CaBundle::parse(&pems.ca)?.merged(&CaBundle::parse(published)?);
         if !wanted.has_issued(&pems.certificate) {
-            let reason = "it is from none of the CAs that the cluster lists".to_owned();
-            return Err(PkiError::Certificate { subject: "this host".to_owned(), reason });
+            return Err(PkiError::certificate("this host", CertificateError::UnlistedIssuer));
         }
         self.identity.directory.install_ca(&pems, &wanted).await
     }

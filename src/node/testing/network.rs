@@ -4,6 +4,7 @@ use futures::stream::BoxStream;
 use ipnet::IpNet;
 use parking_lot::Mutex;
 use raftsman_api::backend::{Backend, Reachability};
+use raftsman_network::interface::{Blockage, DroppedTraffic, PodAddresses};
 use raftsman_network::interface::{
     ClusterHosts, ConnectionEvent, HostPort, Network, NetworkError, NodeNetwork, PeerNode, PodInterface, PolicyUpdate,
     RemoteClusters, RemoteHealth, ServiceEntry, ServiceUpdate, SharedAddresses, TcpConnection,
@@ -104,8 +105,8 @@ impl Network for FakeNetwork {
         Ok(())
     }
 
-    async fn attached(&self) -> Result<Vec<(String, Vec<IpAddr>)>, NetworkError> {
-        Ok(self.attached.lock().iter().map(|(uid, ip)| (uid.clone(), vec![*ip])).collect())
+    async fn attached(&self) -> Result<Vec<PodAddresses>, NetworkError> {
+        Ok(self.attached.lock().iter().map(|(uid, ip)| PodAddresses { uid: uid.clone(), ips: vec![*ip] }).collect())
     }
 
     async fn set_services(&self, services: ServiceUpdate) -> Result<(), NetworkError> {
@@ -159,7 +160,10 @@ impl Network for FakeNetwork {
     }
 
     async fn ensure_forwarding(&self) -> Result<(), NetworkError> {
-        self.blocked.lock().clone().map_or(Ok(()), |by| Err(NetworkError::Blocked(by)))
+        let Some(firewall) = self.blocked.lock().clone() else { return Ok(()) };
+        let dropped = vec![DroppedTraffic::Forwarded { suspects: vec![firewall], cluster_cidrs: Vec::new() }];
+
+        Err(NetworkError::Blocked(Blockage { dropped }))
     }
 
     async fn dns_metrics(&self) -> Result<String, NetworkError> {

@@ -141,10 +141,12 @@ impl StorageMonitor {
     }
 
     fn limits(&self, pod: &Pod, paths: &VolumePaths) -> Vec<StorageLimit> {
-        let volumes = volumes::empty_dir_limits(pod).into_iter().filter_map(|(name, bytes, declared)| {
-            let dirs = vec![paths.get(&name)?.clone()];
-            Some(StorageLimit { scope: LimitScope::Volume(name), dirs, bytes, declared })
-        });
+        let volumes = volumes::empty_dir_limits(pod).into_iter().filter_map(
+            |volumes::EmptyDirLimit { name, bytes, declared }| {
+                let dirs = vec![paths.get(&name)?.clone()];
+                Some(StorageLimit { scope: LimitScope::Volume(name), dirs, bytes, declared })
+            },
+        );
         let mut all: Vec<StorageLimit> = volumes.collect();
 
         for container in pod.spec.iter().flat_map(main_containers) {

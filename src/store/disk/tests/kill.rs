@@ -202,10 +202,11 @@ fn report_durable(entry: u64) {
     out.flush().unwrap();
 }
 
-/// The body of the child process. Does nothing when run as an ordinary test.
 #[tokio::test]
+#[ignore = "the child process of the tests in this file"]
 async fn crashing_child() {
-    let (Ok(directory), Ok(at)) = (std::env::var(DIRECTORY_ENV), std::env::var(CRASH_AT_ENV)) else { return };
+    let directory = std::env::var(DIRECTORY_ENV).unwrap();
+    let at = std::env::var(CRASH_AT_ENV).unwrap();
 
     let directory = Path::new(&directory);
     let crash_point = CrashPoint(Arc::new(AtomicU64::new(at.parse().unwrap())));
@@ -256,7 +257,7 @@ fn crash_at_every_operation(name: &str, installs: bool, prepare: impl Fn(&Path))
         prepare(directory.path());
 
         let mut child = Command::new(std::env::current_exe().unwrap());
-        child.args(["--exact", "disk::tests::kill::crashing_child", "--nocapture"]);
+        child.args(["--exact", "disk::tests::kill::crashing_child", "--ignored", "--nocapture"]);
         child.env(DIRECTORY_ENV, directory.path()).env(CRASH_AT_ENV, at.to_string()).stderr(Stdio::null());
         if installs {
             child.env(INSTALLS_ENV, "1");
