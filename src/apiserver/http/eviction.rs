@@ -6,7 +6,7 @@ use super::render::RenderOptions;
 use super::request_body;
 use super::response::HttpResponse;
 use super::writes::{caller, success};
-use crate::write::Target;
+use crate::write::{DeleteOptions, Target, Warnings};
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At;
 use std::sync::Arc;
@@ -22,6 +22,7 @@ pub(super) async fn evict(
     request: &RequestContext,
     body: &[u8],
     render: RenderOptions,
+    warnings: &Warnings,
 ) -> Result<HttpResponse, Status> {
     let mut write = write_options(request)?;
     let json = request_body::object(&request.headers, body, &mut write)?;
@@ -35,6 +36,8 @@ pub(super) async fn evict(
     }
 
     let options = parse_delete_options(&request.params, json.at("deleteOptions"))?;
+    let options = DeleteOptions { warnings: warnings.clone(), ..options };
     handler.api.evict(&caller(request), target, &json, &options).await?;
+
     Ok(success(201, render, None))
 }

@@ -65,7 +65,9 @@ async fn create(
         Some(Subresource::Binding) => {
             return bind(front, &target.namespace, &target.name, ctx, body).await;
         }
-        Some(Subresource::Eviction) => return super::eviction::evict(front, target, ctx, body, rendering).await,
+        Some(Subresource::Eviction) => {
+            return super::eviction::evict(front, target, ctx, body, rendering, warnings).await;
+        }
         Some(Subresource::Token) => return create_token(front, target, ctx, body, rendering).await,
         Some(_) => return Err(method_not_allowed()),
     }

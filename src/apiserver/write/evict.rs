@@ -8,7 +8,7 @@ use super::delete::plan_admitted_delete;
 use super::plan::{Effects, Plan};
 use super::reserve::status_update;
 use super::update::check_preconditions;
-use super::{Caller, DeleteOptions, Target, Warnings};
+use super::{Caller, DeleteOptions, Target};
 use crate::admission::{Operation, Requester};
 use crate::webhook_client::PlanError;
 use k8s_openapi::api::core::v1::Pod;
@@ -38,8 +38,6 @@ pub(super) struct Evict<'a> {
     pod: Target,
     /// The pod's `eviction` subresource, which is what admission sees.
     subresource: Target,
-    /// Admission's warnings, which the response does not carry.
-    warnings: Warnings,
 }
 
 impl<'a> Evict<'a> {
@@ -47,7 +45,7 @@ impl<'a> Evict<'a> {
         let pod = Target { subresource: None, ..target.clone() };
         let subresource = pod.with_subresource(Subresource::Eviction);
 
-        Self { caller, body, options, pod, subresource, warnings: Warnings::default() }
+        Self { caller, body, options, pod, subresource }
     }
 
     pub(super) fn plan(&self, ctx: &WriteContext<'_>) -> Result<Plan, PlanError> {
@@ -55,7 +53,8 @@ impl<'a> Evict<'a> {
         check_preconditions(&self.options.preconditions, &current, &self.pod)?;
         let old = stored_json(&current)?;
 
-        let requester = Requester { caller: self.caller, dry_run: self.options.dry_run, warnings: &self.warnings };
+        let warnings = &self.options.warnings;
+        let requester = Requester { caller: self.caller, dry_run: self.options.dry_run, warnings };
         let mut body = self.body.clone();
         ctx.admission.mutate(ctx, requester, Operation::Create, &self.subresource, &mut body, None)?;
         let mut effects =

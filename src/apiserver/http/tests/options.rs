@@ -147,3 +147,21 @@ async fn a_policy_sees_the_options_of_a_delete_and_can_warn() {
         assert_eq!(response.headers.contains_key("warning"), warns, "{query}");
     }
 }
+
+#[tokio::test]
+async fn an_eviction_returns_the_warnings_of_admission() {
+    let client = client().await;
+    let group = "/apis/admissionregistration.k8s.io/v1";
+    let rule =
+        json!({ "operations": ["CREATE"], "apiGroups": [""], "apiVersions": ["v1"], "resources": ["pods/eviction"] });
+    let policy = json!({ "matchConstraints": { "resourceRules": [rule] }, "validations": [{ "expression": "false" }] });
+    let binding = json!({ "policyName": "evictions", "validationActions": ["Warn"] });
+
+    create(&client, &format!("{group}/validatingadmissionpolicies"), named("evictions", policy)).await;
+    create(&client, &format!("{group}/validatingadmissionpolicybindings"), named("evictions", binding)).await;
+    create(&client, PODS, bound_pod("a")).await;
+
+    let response = client.send("POST", &format!("{PODS}/a/eviction"), &[], r#"{"metadata":{"name":"a"}}"#).await;
+    assert_eq!(response.code, 201);
+    assert_eq!(response.headers.get_all("warning").iter().count(), 1);
+}
