@@ -4,16 +4,16 @@
 pub enum MasterExit {
     /// The master was told to stop, or asks for a restart of the host.
     Clean,
-    /// The agent's first master has rejected the configuration.
+    /// The master rejected the configuration when the agent first started it.
     InvalidConfigAtStart,
-    /// The file was edited while the node ran.
+    /// A restarted master rejected the configuration, which was edited while the node ran.
     InvalidConfigLater,
     /// A damaged store, a panic, the OOM killer or any other failure.
     Failed,
 }
 
 impl MasterExit {
-    /// Otherwise the agent starts the master again.
+    /// Whether the agent exits too. Otherwise it restarts the master.
     pub fn stops_agent(self) -> bool {
         matches!(self, Self::Clean | Self::InvalidConfigAtStart)
     }

@@ -23,7 +23,7 @@ const SUSPENDED_CONTROLLERS: [&str; 12] = [
     "service-controller",
 ];
 
-/// The members' namespace for a template namespace; `None` for any other namespace.
+/// The namespace in which member clusters run the objects of a template namespace; `None` for any other namespace.
 pub fn target_namespace<'a>(view: &'a View, namespace: &str) -> Option<&'a str> {
     let object = view.get(&Key::new(&NAMESPACES, "", namespace))?;
     let target = object.meta.label(TEMPLATE_LABEL)?;

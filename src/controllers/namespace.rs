@@ -66,6 +66,7 @@ impl Controller for NamespaceController {
         }
 
         let content = Content::collect(view, key.name());
+        // "ask" is the verb of the query in `purge_aggregated`.
         let failure = now.failure.as_deref().filter(|failure| matches!(failure.verb, "delete" | "ask"));
         let status = content.status(namespace.status.clone().unwrap_or_default(), failure, Time(now.time));
         let status_patch = patch::status(&namespace.status, &status).map(|patch| Action::merge_status(&object, patch));
@@ -115,8 +116,8 @@ struct Content {
 }
 
 impl Content {
-    /// Collects every object with a UID; reservations are deleted with their owners. Events come last, so that they
-    /// cover the deletion itself.
+    /// Collects every object with a UID; internal records, which have none, are deleted with their owners. Events come
+    /// last, so that those about the deletion are deleted too.
     fn collect(view: &View, namespace: &str) -> Self {
         let mut objects: Vec<Arc<Object>> = view
             .tables()

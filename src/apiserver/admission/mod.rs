@@ -110,7 +110,7 @@ impl AdmissionContext<'_> {
 /// `CreateInputs`, and it must not depend on their names or on an Event's texts (`write::template`). On a status update
 /// it may get an abridged spec (`write::status`). `write::tests::shortcuts` checks this, and fails until it knows the plugin.
 pub trait AdmissionPlugin: Send + Sync {
-    /// The plugin's upstream name.
+    /// The plugin's name, which is upstream's if Kubernetes has the same plugin.
     fn name(&self) -> &'static str;
 
     /// Mutating phase: changes the object, or rejects it early.

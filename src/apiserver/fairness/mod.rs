@@ -51,7 +51,9 @@ pub(crate) struct FlowController {
 struct CachedPlan {
     /// The revision of the newest view so far. Views of the same revision are identical.
     revision: Option<u64>,
-    newest: [u64; 2],
+    /// The newest revision of each of [`CONFIG_RESOURCES`] when the plan was built.
+    config_revisions: [u64; 2],
+    /// The compiled configuration.
     plan: Arc<Plan>,
 }
 
@@ -66,11 +68,11 @@ impl FlowController {
 
         // An older view belongs to a request that started earlier.
         if cached.revision.is_none_or(|seen| view.revision() > seen) {
-            let newest =
+            let revisions =
                 CONFIG_RESOURCES.each_ref().map(|resource| view.table(resource).map_or(0, Table::newest_revision));
-            if cached.revision.is_none() || cached.newest != newest {
+            if cached.revision.is_none() || cached.config_revisions != revisions {
                 cached.plan = Arc::new(Plan::build(view, self.seats, &cached.plan));
-                cached.newest = newest;
+                cached.config_revisions = revisions;
             }
             cached.revision = Some(view.revision());
         }

@@ -1,4 +1,7 @@
 //! The hub's controller that turns one template into its Works.
+//!
+//! A template is an object on the hub that a PlacementPolicy selects, or that a placed workload depends on. A Work holds
+//! its manifest for one member cluster. To *withdraw* a Work is to tell the member to delete its copy.
 
 use super::assign::Share;
 use super::autoscaling;
@@ -57,18 +60,17 @@ impl Controller for PlacementController {
         let fleet = Fleet::read(view, now);
         let name = work_name(key);
         let origins = Origins::new(view, key);
-        let read = |member: &Member| Existing::read(view, &work_key(&member.name, &name), &origins);
-        let works: Vec<Option<Existing<'_>>> = fleet.members.iter().map(read).collect();
+        let read_work = |member: &Member| StoredWork::read(view, &work_key(&member.name, &name), &origins);
+        let works: Vec<Option<StoredWork<'_>>> = fleet.members.iter().map(read_work).collect();
 
         let stored = view.get(key).filter(|object| !object.meta.deleting && !is_being_replaced(&fleet, &works));
         let template = stored.and_then(|object| Template::read(view, object));
         let decision = template
             .as_ref()
             .and_then(|template| Some(decide(view, &fleet, template.policy.as_deref()?, key, &template.json, now)));
-        let mut plan = Plan::none();
 
         // An object that is placed only as a dependency follows the rollout of its workload's policy.
-        let inherited = template.as_ref().filter(|_| decision.is_none()).and_then(|template| {
+        let inherited_schedule = template.as_ref().filter(|_| decision.is_none()).and_then(|template| {
             Some(rollout::schedule(
                 view,
                 &fleet.members,
@@ -78,14 +80,18 @@ impl Controller for PlacementController {
                 now,
             ))
         });
-        plan.requeue_after =
-            decision.as_ref().and_then(|decision| decision.recheck_after).or_else(|| inherited.as_ref()?.recheck_after);
+
+        let mut plan = Plan::none();
+        plan.requeue_after = decision
+            .as_ref()
+            .and_then(|decision| decision.recheck_after)
+            .or_else(|| inherited_schedule.as_ref()?.recheck_after);
 
         for (index, (member, existing)) in fleet.members.iter().zip(&works).enumerate() {
             let assignment = match &decision {
                 Some(decision) => Assignment::of(decision, index),
                 None => Assignment {
-                    turn: inherited.as_ref().map(|schedule| schedule.turns[index]),
+                    turn: inherited_schedule.as_ref().map(|schedule| schedule.turns[index]),
                     ..Assignment::default()
                 },
             };
@@ -140,9 +146,13 @@ fn templates(view: &View, namespace: Option<&str>) -> Vec<Key> {
 /// One member's part of a decision.
 #[derive(Default)]
 struct Assignment {
+    /// `None` if no policy selects the template.
     share: Option<Share>,
+    /// The member's state in the rollout.
     turn: Option<Turn>,
+    /// See [`WorkSpec::handover`].
     handover: Option<u32>,
+    /// See [`WorkSpec::takes_over`].
     takes_over: bool,
 }
 
@@ -156,13 +166,13 @@ impl Assignment {
 }
 
 /// A member's Work on the hub.
-struct Existing<'a> {
+struct StoredWork<'a> {
     object: &'a Arc<Object>,
     work: Arc<Work>,
     origin: Origin,
 }
 
-impl<'a> Existing<'a> {
+impl<'a> StoredWork<'a> {
     fn read(view: &'a View, key: &Key, origins: &Origins<'_>) -> Option<Self> {
         let object = view.get(key)?;
         let work = Work::parse(object)?;
@@ -197,13 +207,13 @@ impl<'a> Existing<'a> {
 }
 
 /// A template that was deleted and created again is placed once the healthy members have deleted the old copies.
-fn is_being_replaced(fleet: &Fleet, works: &[Option<Existing<'_>>]) -> bool {
+fn is_being_replaced(fleet: &Fleet, works: &[Option<StoredWork<'_>>]) -> bool {
     !works.iter().flatten().any(|old| old.origin == Origin::Present)
         && fleet
             .members
             .iter()
             .zip(works)
-            .any(|(member, old)| member.healthy && old.as_ref().is_some_and(Existing::is_deletion_pending))
+            .any(|(member, old)| member.healthy && old.as_ref().is_some_and(StoredWork::is_deletion_pending))
 }
 
 pub(super) fn may_be_template(view: &View, key: &Key) -> bool {
@@ -293,6 +303,7 @@ impl Template {
         if policy.is_none() && dependents.is_empty() {
             return None;
         }
+
         let namespace = policy.as_ref().map_or(key.namespace(), |policy| policy.metadata.namespace.as_str());
         let target = target_namespace(view, namespace)?;
         let json = json_of(object);
@@ -307,6 +318,7 @@ impl Template {
             dependencies: template::dependencies(key, &json),
             ..WorkSpec::default()
         };
+
         let mut dependent_policies = dependents.iter().filter_map(|workload| Policy::of(view, view.get(workload)?));
         let dependent_policy = dependent_policies.find(|policy| policy.spec.rollout.is_some());
 
@@ -327,7 +339,7 @@ impl Template {
         view: &View,
         member: &Member,
         assignment: &Assignment,
-        existing: Option<&Existing<'_>>,
+        existing: Option<&StoredWork<'_>>,
     ) -> Result<Option<Value>, OverrideError> {
         let share = assignment.share;
         let is_placed = |name: &&String| Work::get(view, &member.name, name).is_some_and(|work| !work.spec.withdrawn);
@@ -376,12 +388,13 @@ impl Template {
 }
 
 /// Writes a Work under a new version, unless it has this spec already.
-fn write(key: Key, existing: Option<&Existing<'_>>, mut spec: Value, now: &Now) -> Option<Action> {
+fn write(key: Key, existing: Option<&StoredWork<'_>>, mut spec: Value, now: &Now) -> Option<Action> {
     let digest = digest(&spec.to_string(), DIGEST_DIGITS);
     let old = existing.map(|existing| &*existing.work);
     if old.is_some_and(|old| old.version().digest == digest && spec["withdrawn"] == old.spec.withdrawn) {
         return None;
     }
+
     spec["version"] = old.map_or_else(Version::default, Work::version).next(&digest, now.time).into();
     if old.is_none_or(|old| old.spec.initial && old.status.observed_version.is_empty()) {
         spec["initial"] = true.into();
@@ -390,6 +403,7 @@ fn write(key: Key, existing: Option<&Existing<'_>>, mut spec: Value, now: &Now) 
             spec["firstVersion"] = old.spec.first_version.as_ref().unwrap_or(&old.spec.version).as_str().into();
         }
     }
+
     let object = json!({
         "apiVersion": format!("{GROUP}/{VERSION}"),
         "kind": "Work",

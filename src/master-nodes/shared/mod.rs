@@ -1,5 +1,7 @@
 //! Distributes the large resources that all nodes share. Each change is projected, encoded and compressed once, and
 //! streams are woken at a bounded rate, so that in a large cluster each wake-up carries many changes.
+//!
+//! To *project* an object is to keep only the fields that agents use. The *log* is the catalog's list of encoded changes.
 
 mod catalog;
 mod projection;
@@ -41,13 +43,14 @@ struct Subscribers {
     wakeups: BTreeMap<u64, Arc<Notify>>,
 }
 
-/// Wakes each stream once. After several groups, it pauses for as long again: each wake-up costs a write to a socket, and
-/// under constant change one pass would follow the other.
+/// Wakes each stream once, in groups. A pass of several groups is followed by a pause of the same length: each wake-up
+/// costs a write to a socket, and under constant change the passes would otherwise never stop.
 async fn wake(wakeups: &[Arc<Notify>]) {
     if wakeups.len() <= WAKE_GROUP_SIZE {
         wakeups.iter().for_each(|wakeup| wakeup.notify_one());
         return;
     }
+
     let mut pause = Duration::ZERO;
     for group in wakeups.chunks(WAKE_GROUP_SIZE) {
         group.iter().for_each(|wakeup| wakeup.notify_one());
@@ -63,7 +66,7 @@ impl SharedObjects {
         self.store_changed.notify_one();
     }
 
-    /// Logs the store's changes and wakes the streams. Never returns.
+    /// Appends the store's changes to the catalog's log and wakes the streams. Never returns.
     pub async fn publish(&self, store: &dyn Store) {
         let mut published = 0;
         loop {

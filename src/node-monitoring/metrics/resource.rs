@@ -10,6 +10,7 @@ use raftsman_runtime::interface::ResourceCounters;
 use std::sync::Arc;
 use std::time::SystemTime;
 
+/// An estimate, for the initial capacity of the output.
 const BYTES_PER_CONTAINER: usize = 1024;
 
 const NODE: &[Metric<ResourceCounters>] = &[
@@ -73,7 +74,7 @@ const SCRAPE: &[Metric<bool>] = &[Metric {
     value: |failed| Some(Integer(u64::from(*failed))),
 }];
 
-/// Blocks.
+/// Renders the response. Reads cgroup counters, so it blocks.
 pub(super) fn render(host: &Cgroup, pods: &[Arc<PodSnapshot>], now: SystemTime) -> String {
     let node_rows: Vec<_> = host.resources().map(|counters| (Labels::default(), counters)).into_iter().collect();
 

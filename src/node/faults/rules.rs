@@ -1,4 +1,4 @@
-//! Which requests are valid, and which faults exclude each other.
+//! Validates the fault requests of `raftsman chaos`, and defines which faults exclude each other.
 
 use super::FaultError;
 use raftsman_api::faults::{FaultRequest, MAX_DURATION_MS, PodFault};

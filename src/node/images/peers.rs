@@ -106,11 +106,13 @@ impl NodePeers {
         Some(chunks.boxed())
     }
 
-    /// Returns the nodes that asked for the blob before this one.
+    /// Registers with the node that tracks the blob's downloads, and returns the nodes that registered earlier. All nodes
+    /// rank the candidates by the digest, so they choose the same one; the second is a fallback.
     async fn join_rendezvous(&self, digest: &str, peers: &[Peer]) -> Vec<String> {
         let names = peers.iter().map(|peer| peer.name.as_str()).chain([self.node_name.as_str()]);
         for candidate in rank_nodes(digest, names).into_iter().take(2) {
             let Some(peer) = peers.iter().find(|peer| peer.name == candidate) else {
+                // The candidate is this node.
                 return self.rendezvous.lock().join(digest, &self.node_name, Instant::now());
             };
 

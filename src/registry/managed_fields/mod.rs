@@ -56,6 +56,8 @@ pub fn update(
         }
         (Some(old), _) => stored_entries(old),
     };
+
+    // An object without entries is not tracked until the next apply.
     if old.is_some() && entries.is_empty() {
         return;
     }
@@ -121,7 +123,7 @@ pub fn is_unchanged(new: &Value, old: &Value) -> bool {
 }
 
 fn same_metadata(new: &Value, old: &Value) -> bool {
-    let fields =
+    let field_count =
         |value: &Value| value.as_object().map_or(0, |map| map.len() - usize::from(map.contains_key("resourceVersion")));
     let same_entry = |(new, old): (&Value, &Value)| {
         ["manager", "operation", "subresource", "apiVersion", "fieldsType", "fieldsV1"]
@@ -129,7 +131,7 @@ fn same_metadata(new: &Value, old: &Value) -> bool {
             .all(|field| new.get(field) == old.get(field))
     };
 
-    fields(new) == fields(old)
+    field_count(new) == field_count(old)
         && new.as_object().into_iter().flatten().filter(|(field, _)| *field != "resourceVersion").all(
             |(field, value)| match (value, old.get(field)) {
                 (Value::Array(new), Some(Value::Array(old))) if field == "managedFields" => {

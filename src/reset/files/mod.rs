@@ -26,7 +26,7 @@ pub struct FilePlan {
     deleted_last: Vec<PathBuf>,
     /// Removed if they end up empty, in this order.
     directories: Vec<PathBuf>,
-    /// With the reason.
+    /// The paths that are not deleted, each with the reason.
     pub kept: BTreeMap<PathBuf, &'static str>,
 }
 
@@ -42,7 +42,7 @@ impl FilePlan {
 
         if let Some(store) = &self.store {
             let discarded = store.with_file_name(DISCARDED_STORE);
-            let renamed = std::fs::rename(store, &discarded).with_context(|| deletion_of(store));
+            let renamed = std::fs::rename(store, &discarded).with_context(|| error_context(store));
             errors.extend(renamed.and_then(|()| delete(&discarded)).err());
         }
 
@@ -64,11 +64,11 @@ impl FilePlan {
 fn delete(path: &Path) -> anyhow::Result<()> {
     let is_gone = || path.symlink_metadata().is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
     match raftsman_sys::remove_tree(path) {
-        Err(error) if !is_gone() => Err(error).with_context(|| deletion_of(path)),
+        Err(error) if !is_gone() => Err(error).with_context(|| error_context(path)),
         _ => Ok(()),
     }
 }
 
-fn deletion_of(path: &Path) -> String {
+fn error_context(path: &Path) -> String {
     format!("delete {}", path.display())
 }

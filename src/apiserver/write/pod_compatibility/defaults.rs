@@ -3,6 +3,8 @@
 //! Controllers compare and hash templates. A changed default would therefore roll out a workload whose manifest is applied
 //! again. Worse, a ReplicaSet that got a default which its Deployment lacks would not match it, and the controller would create
 //! one after another.
+//!
+//! *Earlier* defaults are those that only release 0.1 applied, and *new* defaults those that the stored spec lacks.
 
 use super::stored_controller;
 use crate::write::decode::canonical;
@@ -58,6 +60,7 @@ impl<'a> SpecDefaults<'a> {
         if !caller.is_client && target.info().plural == "replicasets" {
             defaults.stored = stored_deployment(view, object).map(Cow::Owned);
         }
+
         defaults
     }
 
@@ -105,6 +108,7 @@ impl<'a> SpecDefaults<'a> {
             return;
         }
 
+        // Compare with the current defaults on both sides, so that only the client's changes differ.
         let mut defaulted_stored = stored.clone();
         pod::default_spec(&mut defaulted_stored);
         pod::default_spec(&mut earlier);
@@ -132,7 +136,8 @@ fn stored_deployment(view: &View, replica_set: &Value) -> Option<Value> {
     if target.key() == controller.key { canonical(&target, controller).ok() } else { None }
 }
 
-/// Replaces each object or list within `value` at whose path `left` equals `right` by the one in `replacement`.
+/// Walks the four values in parallel. Where `left` equals `right`, copies the object or list at that path from
+/// `replacement` into `value`. A scalar is never replaced on its own.
 fn replace_where_equal(value: &mut Value, left: &Value, right: &Value, replacement: &Value) {
     if !replacement.is_object() && !replacement.is_array() {
         return;

@@ -12,16 +12,16 @@ use rustls::sign::CertifiedKey;
 use serde::Deserialize as _;
 use std::sync::Arc;
 
-/// Resolves a TLS Secret. `invalid` is the reason for every problem but a missing grant.
+/// Resolves a TLS Secret. `invalid_reason` is the condition's reason for every problem but a missing grant.
 fn key_pair(
     cache: &ObjectCache,
     owner: Owner<'_>,
     reference: &ObjectReference,
-    invalid: &'static str,
+    invalid_reason: &'static str,
 ) -> Result<Arc<CertifiedKey>, Problem> {
     let secret = reference.target(&owner.name.namespace);
     if !reference.is_core("Secret") {
-        return Err((invalid, format!("{secret} is not a Secret")));
+        return Err((invalid_reason, format!("{secret} is not a Secret")));
     }
     if !may_refer(cache, owner.kind, &owner.name.namespace, "Secret", &secret) {
         return Err(("RefNotPermitted", format!("no ReferenceGrant permits the reference to Secret {secret}")));
@@ -29,8 +29,8 @@ fn key_pair(
 
     match cache.certificates.get(&secret).map(Arc::as_ref) {
         Some(Ok(key)) => Ok(Arc::clone(key)),
-        Some(Err(error)) => Err((invalid, format!("Secret {secret}: {error}"))),
-        None => Err((invalid, format!("Secret {secret} of type kubernetes.io/tls not found"))),
+        Some(Err(error)) => Err((invalid_reason, format!("Secret {secret}: {error}"))),
+        None => Err((invalid_reason, format!("Secret {secret} of type kubernetes.io/tls not found"))),
     }
 }
 
@@ -73,7 +73,7 @@ pub struct CaBundle {
 }
 
 impl CaBundle {
-    /// `wrong_kind` is the reason for a reference to something other than a ConfigMap.
+    /// `wrong_kind` is the condition's reason for a reference to something other than a ConfigMap.
     pub fn resolve(
         cache: &ObjectCache,
         owner: Owner<'_>,
@@ -82,7 +82,7 @@ impl CaBundle {
     ) -> Self {
         let mut bundle = Self::default();
         for reference in references {
-            match ca(cache, owner, reference, wrong_kind) {
+            match ca_pem(cache, owner, reference, wrong_kind) {
                 Ok(pem) => bundle.pem.extend(pem.bytes().chain(*b"\n")),
                 Err(problem) => bundle.unresolved = bundle.unresolved.take().or(Some(problem)),
             }
@@ -91,7 +91,7 @@ impl CaBundle {
     }
 }
 
-fn ca<'a>(
+fn ca_pem<'a>(
     cache: &'a ObjectCache,
     owner: Owner<'_>,
     reference: &ObjectReference,
@@ -121,6 +121,7 @@ fn ca<'a>(
 pub struct ClientValidation {
     /// If this is an error, the listener is not served.
     pub check: Result<ClientCheck, Problem>,
+    /// The first invalid CA reference.
     pub unresolved: Option<Problem>,
 }
 

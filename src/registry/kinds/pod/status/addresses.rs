@@ -28,6 +28,7 @@ pub(super) fn align(status: &mut Value) {
     }
 }
 
+/// Validates `podIPs` and `hostIPs`. [`mark`] flags the rules that release 0.1 did not enforce.
 pub(super) fn validate(status: &PodStatus) -> Vec<Cause> {
     let mut pod_ips: Vec<&str> = status.pod_ips.iter().flatten().map(|entry| entry.ip.as_str()).collect();
     if pod_ips.is_empty() {
