@@ -77,6 +77,7 @@ impl Level {
 fn estimate_depth(text: &str) -> usize {
     let mut levels = vec![Level::default()];
     let mut rest = text;
+
     while let Some(next) = rest.chars().next() {
         let after = &rest[next.len_utf8()..];
         rest = match next {

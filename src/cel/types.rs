@@ -155,6 +155,7 @@ impl<'s> Type<'s> {
                 let Some(slot) = bound.get_mut(usize::from(*at)) else { return false };
                 let joined = slot.as_ref().map_or_else(|| Some(actual.clone()), |concrete| concrete.join(actual));
                 let compatible = joined.is_some();
+
                 *slot = joined.or(slot.take());
                 compatible
             }

@@ -133,6 +133,7 @@ impl NetworkConfig {
             config.overlay = OverlayConfig::default();
             config.cloud = None;
         }
+
         config
     }
 

@@ -60,6 +60,7 @@ fn command(words: &[String]) -> Option<Vec<String>> {
 fn finds_commands_in_shell_constructs() {
     let commands_in =
         |text: &str| raftsman_commands(text).iter().map(|words| words.join(" ")).collect::<Vec<_>>().join("; ");
+
     assert_eq!(
         commands_in("sudo raftsman up --masters 3 \\\n  --nodes 1   # a cluster"),
         "raftsman up --masters 3 --nodes 1"

@@ -172,12 +172,14 @@ impl S3Backups {
     async fn upload(&self, bucket: &Bucket, key: &str, view: View, material: KeyMaterial) -> Result<(), BucketError> {
         let (sender, parts) = mpsc::channel(1);
         let manifest = self.content.source.manifest(&*self.context.store);
+
         let write = blocking(move || {
             let out = PartWriter { parts: sender, pending: Vec::new(), started: Instant::now() };
             let written = write_view(out, manifest, &view, &material.keys, material.passphrase.as_ref());
             let (mut out, _) = written.map_err(BucketError::Write)?;
             out.send().map_err(BucketError::LastPart)
         });
+
         match tokio::join!(write, bucket.upload(key, parts)) {
             (written, Ok(())) | (written @ Err(_), Err(S3Error::Cancelled)) => written,
             (_, Err(error)) => Err(BucketError::Upload(error)),

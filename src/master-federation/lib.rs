@@ -55,6 +55,7 @@ impl Federation {
         };
         let objects = Objects::new(api, None);
         let api_port = config.ports.api;
+
         Self { objects, registration, api_port, credentials, members, status, heartbeats: Mutex::default() }
     }
 

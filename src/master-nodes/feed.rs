@@ -156,6 +156,7 @@ impl Feed {
     pub fn new(node: &str) -> Self {
         let (pods, sent, watched, gained, lost) = Default::default();
         let (supports_policies, policy_updates) = Default::default();
+
         Self {
             node: node.to_owned(),
             cursor: 0,

@@ -21,6 +21,7 @@ pub(crate) fn ensure_tmpfs(dir: &Path, size: Option<i64>) -> Result<bool, Volume
     if is_tmpfs_mount(dir)? {
         return Ok(false);
     }
+
     let size = size.map(|size| format!(",size={size}")).unwrap_or_default();
     let options = format!("mode=0755{size}");
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
@@ -29,6 +30,7 @@ pub(crate) fn ensure_tmpfs(dir: &Path, size: Option<i64>) -> Result<bool, Volume
         file_system: "tmpfs",
         source,
     })?;
+
     Ok(true)
 }
 
@@ -49,7 +51,9 @@ fn ensure_hugetlbfs(dir: &Path, page_size: u64) -> Result<bool, VolumeError> {
     if raftsman_sys::is_mount_point(dir) {
         return Ok(false);
     }
+
     fs::create_dir_all(dir).map_err(|error| VolumeError::io(dir, error))?;
+
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
     let options = format!("pagesize={page_size}");
     mount(Some("nodev"), dir, Some("hugetlbfs"), flags, Some(options.as_str())).map_err(|source| HostError::Mount {
@@ -57,6 +61,7 @@ fn ensure_hugetlbfs(dir: &Path, page_size: u64) -> Result<bool, VolumeError> {
         file_system: "hugetlbfs",
         source,
     })?;
+
     Ok(true)
 }
 

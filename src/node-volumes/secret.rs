@@ -25,6 +25,7 @@ impl Volume for SecretVolume {
     ) -> Result<Content, VolumeError> {
         let optional = self.0.optional.unwrap_or(false);
         let name = self.0.secret_name.as_deref().unwrap_or_default();
+
         match cache.secret(context.namespace(), name) {
             Some(secret) => {
                 project("secret", &bytes(secret), self.0.items.as_ref(), self.0.default_mode, optional, budget)

@@ -114,6 +114,7 @@ fn validate_content(metadata: &Value, path: &str) -> Vec<Cause> {
     if let Some(Value::Array(finalizers)) = metadata.get("finalizers") {
         causes.extend(validate_finalizers(finalizers, &format!("{path}.finalizers")));
     }
+
     causes
 }
 

@@ -126,6 +126,7 @@ impl State {
                 let Some(object) = self.view.get(key).map(|previous| previous.with_revision(revision)) else {
                     return 0;
                 };
+
                 self.commit(Edit::Delete(object), applied)
             }
             Op::Compact { resource, floor } => {

@@ -143,6 +143,7 @@ async fn inject(fault: Fault, plan: &Plan, world: &Arc<World>, operator: &Arc<Op
             let baseline = plan.weather.clone();
             let weather =
                 NetworkFaults { max_delay_ms: rng.range(10..300), loss_ppm: rng.range(0..200_000), ..baseline.clone() };
+
             world.set_network_faults(weather);
             undo_after(operator, duration, move |world| world.set_network_faults(baseline.clone()));
         }

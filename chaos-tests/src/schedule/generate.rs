@@ -96,6 +96,7 @@ fn expand_recipe(recipe: Recipe, rng: &mut StdRng, at: u64, hold: u64) -> Vec<St
                 side.push(HostSelector::new(host));
             }
             sides.1.extend(MASTERS.iter().map(|host| HostSelector::new(host)).filter(|host| !sides.0.contains(host)));
+
             single(FaultSpec::Partition { from: sides.0, to: sides.1, one_way: false })
         }
         Recipe::OneWay => {

@@ -165,6 +165,7 @@ pub(crate) fn ratios(medians: &[Row]) -> Vec<Ratios> {
         let other = medians.iter().find(|row| row.system != "raftsman" && row.work == ours.work)?;
         let a = &ours.measured;
         let b = &other.measured;
+
         Some(Ratios {
             work: ours.work.clone(),
             per_second: ratio(a.per_second, b.per_second),

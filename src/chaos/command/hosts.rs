@@ -69,6 +69,7 @@ impl HostAccess {
             Self::Local(cluster) => inject_locally(cluster, hosts, fault, active).await,
             Self::Via(via) => {
                 let started = join_all(hosts.iter().map(|host| via.inject(host, fault, length))).await;
+
                 let mut outcome = Ok(());
                 for result in started {
                     outcome = outcome.and(result.map(|remote| active.remote.push(remote)));

@@ -29,8 +29,10 @@ fn sends_grace_period_and_cascade_like_kubectl() {
     assert_eq!(request_body_for("pod a --force")["gracePeriodSeconds"], 0);
     assert_eq!(request_body_for("pod a --grace-period -1")["gracePeriodSeconds"], Value::Null);
     assert_eq!(request_body_for("pod a --now --cascade=orphan")["gracePeriodSeconds"], 1);
+
     assert_eq!(request_body_for("rc a --cascade orphan")["propagationPolicy"], "Orphan");
     assert_eq!(request_body_for("rc a --cascade=false")["propagationPolicy"], "Orphan");
+
     assert_eq!(request_body_for("rc a --dry-run=server")["dryRun"], json!(["All"]));
     assert_eq!(request_body_for("rc a")["dryRun"], Value::Null);
     assert!(!options("pod a --wait=false").wait);
@@ -70,6 +72,7 @@ async fn pod_server(fake: &FakeCluster) -> Server {
     fake.server(move |line| {
         let list = json!({"items": [{"metadata": {"name": "b", "namespace": "default", "uid": "u-b"}}]});
         let missing = json!({"kind": "Status", "code": 404, "reason": "NotFound", "message": "no"});
+
         match discovery_response(line) {
             Some(response) => response,
             None if line.starts_with("DELETE") => {

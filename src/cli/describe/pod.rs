@@ -178,6 +178,7 @@ fn format_env_var(variable: &Value) -> String {
             format!("<set to {} of {kind} '{}'>", value_text(&reference["key"]), value_text(&reference["name"]))
         }
     };
+
     format!("{}: {value}", value_text(&variable["name"]))
 }
 

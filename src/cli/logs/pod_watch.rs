@@ -99,6 +99,7 @@ impl<'a> PodWatch<'a> {
 
     fn handle_event(&mut self, mut event: Value) {
         let object = event["object"].take();
+
         match event["type"].as_str() {
             Some("ADDED" | "MODIFIED" | "DELETED" | "BOOKMARK") => {
                 self.version = object["metadata"]["resourceVersion"].as_str().map(str::to_owned);

@@ -173,6 +173,7 @@ impl ScaleHistory {
             } else {
                 (spec.max_replicas, TOO_MANY)
             };
+
             if desired > max {
                 return (max, reason);
             }
@@ -181,6 +182,7 @@ impl ScaleHistory {
             let rate_limit = allowed.unwrap_or(0).min(current);
             let floor = spec.min_replicas.unwrap_or(1);
             let (min, reason) = if floor < rate_limit { (rate_limit, SCALE_DOWN_LIMIT) } else { (floor, TOO_FEW) };
+
             if desired < min {
                 return (min, reason);
             }

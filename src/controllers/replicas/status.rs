@@ -45,6 +45,7 @@ impl Counts {
                 );
             }
         }
+
         all
     }
 }

@@ -283,6 +283,7 @@ fn is_far_ahead(time: &Time, now: &Now) -> bool {
 fn evict(object: &Object, pod: &Pod, now: &Now) -> Plan {
     let message = "Taint manager: deleting due to NoExecute taint";
     let conditions = pods::with_disruption_target(pod, "DeletionByTaintManager", message, now.time);
+
     let key = &object.key;
     let mut plan = Plan::none();
     let name = format!("{}/{}", key.namespace(), key.name());
@@ -296,6 +297,7 @@ fn evict(object: &Object, pod: &Pod, now: &Now) -> Plan {
             format!("Marking for deletion Pod {name}"),
         ),
     ]);
+
     plan
 }
 

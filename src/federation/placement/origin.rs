@@ -33,6 +33,7 @@ impl<'a> Origins<'a> {
     pub fn of(&self, stored: &Object, work: &Work) -> Origin {
         let view = self.view;
         let spec = &work.spec;
+
         if view.get(self.key).is_some_and(|object| !object.meta.deleting && *object.meta.uid == *spec.template_uid) {
             Origin::Present
         } else if spec.withdrawn {

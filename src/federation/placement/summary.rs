@@ -39,6 +39,7 @@ impl Controller for SummaryController {
             policies_in(view, key.namespace())
         } else if key.resource == *WORKS && key.namespace() != NAMESPACE {
             let Some(work) = Work::parse(&change.object) else { return Vec::new() };
+
             let mut affected = vec![work.spec.source.key()];
             if concerns_policy(change, &work) {
                 affected.extend(policies_in(view, &work.spec.policy_namespace));
@@ -48,6 +49,7 @@ impl Controller for SummaryController {
             let versions = change.previous.iter().chain([&change.object]);
             let mut policies: Vec<Key> =
                 versions.filter_map(|object| Policy::of(view, object)).map(|policy| policy.key()).collect();
+
             if !policies.is_empty() && changes_only_status(change) {
                 policies.clear();
             } else if !policies.is_empty() {

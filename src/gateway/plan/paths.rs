@@ -71,6 +71,7 @@ impl PathIndex {
                 let prefix = canonical(prefix);
                 let prefix = prefix.trim_end_matches('/');
                 self.max_depth = self.max_depth.max(prefix.matches('/').count());
+
                 let rule = Rule { prefix_len: prefix.len(), ..rule };
                 self.prefixes.entry(prefix.to_owned()).or_default().push(rule);
             }

@@ -132,10 +132,12 @@ mod tests {
                 .map(|watched| watched.kind)
                 .collect::<Vec<_>>()
         };
+
         let gateway = "kind: Gateway\nmetadata: { name: a }\nspec: { gatewayClassName: ours, tls: {} }";
         assert_eq!(unneeded(gateway), ["ConfigMap", "Secret"]);
         assert_eq!(unneeded(&gateway.replace("{}", "{ frontend: {} }")), ["Secret"]);
         assert_eq!(unneeded("kind: BackendTLSPolicy\nmetadata: { name: a }\nspec: {}"), ["Secret"]);
+
         let ingress = "kind: Ingress\nmetadata: { annotations: { nginx.ingress.kubernetes.io/auth-secret: a } }";
         assert_eq!(unneeded(ingress), ["ConfigMap"]);
     }

@@ -112,6 +112,7 @@ async fn dispatch(options: &HostOptions) -> anyhow::Result<ExitCode> {
             let local_host = cluster_dir::host(&cluster, host)?;
             let namespaces = Namespaces::default();
             heal::ensure_network(&cluster, [local_host], &namespaces, &Links::new()?).await?;
+
             let started = heal::ensure_process(&cluster, local_host, &namespaces)?;
             report(&cluster, host, if started { "started" } else { "was running" });
         }

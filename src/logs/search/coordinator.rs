@@ -513,6 +513,7 @@ impl Search {
                 if !listing.more {
                     self.listed.insert(name.clone());
                 }
+
                 let Some(host) = self.hosts.get(name) else { return Vec::new() };
                 self.catalog.add(host, &self.filter, listing.streams)
             }

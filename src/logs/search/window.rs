@@ -102,6 +102,7 @@ impl Collector<'_> {
             while let Some(earlier) = self.before.pop_front() {
                 self.keep(earlier);
             }
+
             self.after = context;
             self.keep(line.to_match());
         } else if self.after > 0 {

@@ -148,11 +148,13 @@ impl Store {
                 if batch.raw_bytes() + part.len() > BLOCK_BYTES {
                     self.append_batch(info, &std::mem::take(&mut batch))?;
                 }
+
                 let continues = (index + 1) * MAX_TEXT_BYTES < record.text.len();
                 let partial = record.partial || continues;
                 batch.push(LineHeader { time: record.time, channel: record.channel, partial }, part);
             }
         }
+
         self.append_batch(info, &batch)
     }
 

@@ -46,15 +46,18 @@ pub(super) fn open_order(view: &View, host: &str) -> Option<(RenewalOrder, u64)>
 pub(super) fn order_ops(view: &View, hosts: &BTreeSet<String>, addresses: &[IpAddr], selection: Selection) -> Vec<Op> {
     let is_named = selection == Selection::ByName;
     let ordered_at = jiff::Timestamp::now().as_millisecond();
+
     let table = Resource::from(RENEWAL_ORDERS);
     let others = view.list(&table, None).filter(|order| !hosts.contains(order.key.name()));
     let lapsed = others.filter(|order| open_order(view, order.key.name()).is_none());
+
     let order = |host: &String| {
         // A later order without addresses, such as one for all hosts, does not cancel a change of address.
         let open = open_order(view, host).filter(|_| addresses.is_empty());
         let addresses = open.map_or_else(|| addresses.to_vec(), |(open, _)| open.addresses);
         records::put(records::key(RENEWAL_ORDERS, host), &RenewalOrder { ordered_at, addresses, is_named })
     };
+
     lapsed.map(|order| Op::Delete { key: order.key.clone() }).chain(hosts.iter().map(order)).collect()
 }
 

@@ -47,6 +47,7 @@ impl Operations for MemberOperations {
                 let (mut all, ca_notice) =
                     tokio::join!(self.joins.member_status.describe_all(), self.ca_rotation.notice());
                 all["caNotice"] = ca_notice.into();
+
                 let vip =
                     self.joins.config.vip.map(|vip| SocketAddr::new(vip, self.joins.config.ports.api).to_string());
                 all["virtualAddress"] = vip.into();

@@ -202,6 +202,7 @@ mod tests {
             let annotations = json!({ ANNOUNCER_ANNOTATION: "true" });
             let number = name.trim_start_matches('n');
             let address = json!([{ "type": "InternalIP", "address": format!("192.0.2.{number}") }]);
+
             self.put(
                 "nodes",
                 "",

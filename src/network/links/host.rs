@@ -66,6 +66,7 @@ fn enable_forwarding(family: IpFamily, uplink: &str) -> Result<(), NetworkError>
             if sysctl::has_value(&accept, "1") {
                 sysctl::set_best_effort(&accept, "2")?;
             }
+
             sysctl::set("net/ipv6/conf/all/forwarding", "1")
         }
     }

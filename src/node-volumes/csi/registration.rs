@@ -155,6 +155,7 @@ impl CsiDrivers {
                 Some(SocketState::Driver(name)) => name,
                 _ => continue,
             };
+
             if !states.values().any(|other| matches!(other, SocketState::Driver(name) if *name == driver)) {
                 tracing::info!(driver, "CSI driver deregistered");
                 self.remove(&driver);

@@ -37,6 +37,7 @@ impl Target<'_> {
         if self.pod.fence.as_ref().is_some_and(|fence| fence.frozen) {
             return Err(FaultError::NotRunning("the pod is fenced and".to_owned()));
         }
+
         if let Some(peers) = rules::peers(&fault) {
             self.check_peers(peers)?;
         }

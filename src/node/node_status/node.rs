@@ -149,20 +149,11 @@ fn registration_spec(config: &HostConfig) -> Option<NodeSpec> {
     (spec != NodeSpec::default()).then_some(spec)
 }
 
-/// Builds the Node object.
-/// - `fencing`: the agent's fencing policy.
-/// - `network`: `Ok` once the network is configured, otherwise the error, if there is one.
-/// - `since`: when `network` last changed.
-/// - `certificate_expiry`: when the host certificate expires.
-pub fn build_node(
+fn node_annotations(
     config: &HostConfig,
-    machine: &MachineInfo,
     fencing: FencingPolicy,
-    images: &[ImageInfo],
-    network: Result<(), Option<&str>>,
-    since: Timestamp,
     certificate_expiry: Option<Timestamp>,
-) -> Node {
+) -> BTreeMap<String, String> {
     let mut annotations = BTreeMap::from([
         (ANNOTATION.to_owned(), fencing.annotation_value().to_owned()),
         (DEADLINE_ANNOTATION.to_owned(), fencing.deadline.as_secs().to_string()),
@@ -173,6 +164,10 @@ pub fn build_node(
         annotations.insert(PROVIDED_IP_ANNOTATION.to_owned(), config.addresses().to_string());
     }
 
+    annotations
+}
+
+fn node_labels(config: &HostConfig, machine: &MachineInfo) -> BTreeMap<String, String> {
     let mut labels = config.node_labels.clone();
     if config.has_role(raftsman_config::Role::Master) {
         labels.entry("node-role.kubernetes.io/control-plane".to_owned()).or_default();
@@ -187,68 +182,103 @@ pub fn build_node(
         labels.insert(key.to_owned(), value.to_owned());
     }
 
+    labels
+}
+
+fn node_addresses(config: &HostConfig) -> Vec<NodeAddress> {
+    let address = |kind: &str, address: String| NodeAddress { address, type_: kind.to_owned() };
+
+    config
+        .addresses()
+        .iter()
+        .map(|ip| address("InternalIP", ip.to_string()))
+        .chain([address("Hostname", config.name.clone())])
+        .collect()
+}
+
+fn node_conditions(network: Result<(), Option<&str>>, since: Timestamp) -> Vec<NodeCondition> {
+    vec![
+        condition(
+            "MemoryPressure",
+            ConditionStatus::False,
+            "KubeletHasSufficientMemory",
+            "the node has sufficient memory available",
+            since,
+        ),
+        condition(
+            "DiskPressure",
+            ConditionStatus::False,
+            "KubeletHasNoDiskPressure",
+            "the node has no disk pressure",
+            since,
+        ),
+        condition(
+            "PIDPressure",
+            ConditionStatus::False,
+            "KubeletHasSufficientPID",
+            "the node has sufficient PID available",
+            since,
+        ),
+        ready_condition(network, since),
+    ]
+}
+
+fn largest_images(images: &[ImageInfo]) -> Vec<ContainerImage> {
     let mut images: Vec<&ImageInfo> = images.iter().collect();
     images.sort_by_key(|image| (std::cmp::Reverse(image.size), image.id.clone()));
-    let images = images.into_iter().take(MAX_IMAGES).map(|image| ContainerImage {
-        names: Some(image.names.iter().take(MAX_NAMES_PER_IMAGE).cloned().collect()),
-        size_bytes: Some(i64::try_from(image.size).unwrap_or(i64::MAX)),
-    });
 
-    let address = |kind: &str, address: String| NodeAddress { address, type_: kind.to_owned() };
+    images
+        .into_iter()
+        .take(MAX_IMAGES)
+        .map(|image| ContainerImage {
+            names: Some(image.names.iter().take(MAX_NAMES_PER_IMAGE).cloned().collect()),
+            size_bytes: Some(i64::try_from(image.size).unwrap_or(i64::MAX)),
+        })
+        .collect()
+}
+
+fn system_info(machine: &MachineInfo) -> NodeSystemInfo {
+    NodeSystemInfo {
+        architecture: machine.arch.clone(),
+        boot_id: machine.boot_id.clone(),
+        container_runtime_version: format!("raftsman://{}", raftsman_util::version::current()),
+        kernel_version: machine.kernel.clone(),
+        kube_proxy_version: VERSION.to_owned(),
+        kubelet_version: VERSION.to_owned(),
+        machine_id: machine.machine_id.clone(),
+        operating_system: "linux".to_owned(),
+        os_image: machine.os_image.clone(),
+        system_uuid: machine.system_uuid.clone(),
+        ..NodeSystemInfo::default()
+    }
+}
+
+/// Builds the Node object.
+/// - `fencing`: the agent's fencing policy.
+/// - `network`: `Ok` once the network is configured, otherwise the error, if there is one.
+/// - `since`: when `network` last changed.
+/// - `certificate_expiry`: when the host certificate expires.
+pub fn build_node(
+    config: &HostConfig,
+    machine: &MachineInfo,
+    fencing: FencingPolicy,
+    images: &[ImageInfo],
+    network: Result<(), Option<&str>>,
+    since: Timestamp,
+    certificate_expiry: Option<Timestamp>,
+) -> Node {
     let status = NodeStatus {
-        addresses: Some(
-            config
-                .addresses()
-                .iter()
-                .map(|ip| address("InternalIP", ip.to_string()))
-                .chain([address("Hostname", config.name.clone())])
-                .collect(),
-        ),
+        addresses: Some(node_addresses(config)),
         allocatable: Some(allocatable(machine, &config.kubelet)),
         capacity: Some(node_capacity(machine, &config.kubelet)),
-        conditions: Some(vec![
-            condition(
-                "MemoryPressure",
-                ConditionStatus::False,
-                "KubeletHasSufficientMemory",
-                "the node has sufficient memory available",
-                since,
-            ),
-            condition(
-                "DiskPressure",
-                ConditionStatus::False,
-                "KubeletHasNoDiskPressure",
-                "the node has no disk pressure",
-                since,
-            ),
-            condition(
-                "PIDPressure",
-                ConditionStatus::False,
-                "KubeletHasSufficientPID",
-                "the node has sufficient PID available",
-                since,
-            ),
-            ready_condition(network, since),
-        ]),
+        conditions: Some(node_conditions(network, since)),
         // Masters and nodes dial this port for gRPC. It also serves the kubelet API.
         daemon_endpoints: Some(NodeDaemonEndpoints {
             kubelet_endpoint: Some(DaemonEndpoint { port: i32::from(config.ports.node) }),
         }),
         features: Some(NodeFeatures { supplemental_groups_policy: Some(true) }),
-        images: Some(images.collect()),
-        node_info: Some(NodeSystemInfo {
-            architecture: machine.arch.clone(),
-            boot_id: machine.boot_id.clone(),
-            container_runtime_version: format!("raftsman://{}", raftsman_util::version::current()),
-            kernel_version: machine.kernel.clone(),
-            kube_proxy_version: VERSION.to_owned(),
-            kubelet_version: VERSION.to_owned(),
-            machine_id: machine.machine_id.clone(),
-            operating_system: "linux".to_owned(),
-            os_image: machine.os_image.clone(),
-            system_uuid: machine.system_uuid.clone(),
-            ..NodeSystemInfo::default()
-        }),
+        images: Some(largest_images(images)),
+        node_info: Some(system_info(machine)),
         runtime_handlers: Some(handlers(machine, &config.kubelet)),
         ..NodeStatus::default()
     };
@@ -256,8 +286,8 @@ pub fn build_node(
     Node {
         metadata: ObjectMeta {
             name: Some(config.name.clone()),
-            labels: Some(labels),
-            annotations: Some(annotations),
+            labels: Some(node_labels(config, machine)),
+            annotations: Some(node_annotations(config, fencing, certificate_expiry)),
             ..ObjectMeta::default()
         },
         spec: registration_spec(config),

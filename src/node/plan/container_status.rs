@@ -94,6 +94,38 @@ fn waiting_to_start(input: &PlanInput<'_>, container: &Container) -> ContainerSt
     not_started(input)
 }
 
+/// The Waiting state of a container whose newest instance, `run`, has exited. `None` if it is reported as Terminated.
+fn waiting_to_restart(
+    input: &PlanInput<'_>,
+    kind: ContainerKind,
+    container: &Container,
+    run: &Instance,
+    next: &NextStep,
+    terminating: bool,
+) -> Option<ContainerState> {
+    match next {
+        NextStep::BackOff { delay, .. } if !terminating => {
+            let name = &container.name;
+            let pod = full_name(input.pod);
+            let delay = format_go_duration(delay.as_secs());
+
+            let text = format!("back-off {delay} restarting failed container={name} pod={pod}");
+            Some(waiting("CrashLoopBackOff", Some(text)))
+        }
+        NextStep::Start(_) if !terminating && is_start_blocked(input, container) => {
+            Some(waiting_to_start(input, container))
+        }
+        NextStep::Start(_)
+            if kind != ContainerKind::Ephemeral
+                && RestartAll::latest(input).is_some_and(|reset| reset.supersedes(run)) =>
+        {
+            let text = "The container is removed because RestartAllContainers in place";
+            Some(waiting("RestartingAllContainers", Some(text.to_owned())))
+        }
+        _ => None,
+    }
+}
+
 /// The kubelet's Waiting reason for a container that has not started. In a pod with init containers, all containers
 /// show `PodInitializing`.
 fn not_started(input: &PlanInput<'_>) -> ContainerState {
@@ -152,30 +184,15 @@ pub(super) fn container_status(
             let running = Some(ContainerStateRunning { started_at: Some(to_meta_time(since)) });
             ContainerState { running, ..ContainerState::default() }
         }
-        Some(run) if run.exit_code().is_some() => match &next {
-            NextStep::BackOff { delay, .. } if !terminating => {
-                last = newest;
-                let pod = full_name(input.pod);
-                let text = format!(
-                    "back-off {} restarting failed container={name} pod={pod}",
-                    format_go_duration(delay.as_secs())
-                );
-                waiting("CrashLoopBackOff", Some(text))
+        Some(run) if run.exit_code().is_some() => {
+            match waiting_to_restart(input, kind, container, run, &next, terminating) {
+                Some(state) => {
+                    last = newest;
+                    state
+                }
+                None => terminated(input.pod, run).unwrap_or_default(),
             }
-            NextStep::Start(_) if !terminating && is_start_blocked(input, container) => {
-                last = newest;
-                waiting_to_start(input, container)
-            }
-            NextStep::Start(_)
-                if kind != ContainerKind::Ephemeral
-                    && RestartAll::latest(input).is_some_and(|reset| reset.supersedes(run)) =>
-            {
-                last = newest;
-                let text = "The container is removed because RestartAllContainers in place";
-                waiting("RestartingAllContainers", Some(text.to_owned()))
-            }
-            _ => terminated(input.pod, run).unwrap_or_default(),
-        },
+        }
         _ if terminating && input.state.terminal.is_none() && newest.is_none() => not_started(input),
         _ => waiting_to_start(input, container),
     };
@@ -207,10 +224,7 @@ pub(super) fn container_status(
         last_state: last.and_then(|run| terminated(input.pod, run)),
         name: name.clone(),
         ready,
-        restart_count: newest
-            .filter(|_| !in_post_start)
-            .or(last)
-            .map_or(0, |run| i32::try_from(run.attempt).unwrap_or(i32::MAX)),
+        restart_count: shown.map_or(0, |run| i32::try_from(run.attempt).unwrap_or(i32::MAX)),
         started: match kind {
             ContainerKind::Init => Some(newest_running.is_some()),
             ContainerKind::Sidecar | ContainerKind::Main => Some(started),

@@ -7,6 +7,7 @@ use super::phase::phase;
 use super::planner::has_terminal_phase;
 use super::{PlanInput, instances, resize};
 use k8s_openapi::api::core::v1::{ContainerState, ContainerStateTerminated, HostIP, PodIP, PodStatus};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use raftsman_node_objects::pod::{ContainerKind, Containers, is_terminal, resources};
 use raftsman_node_objects::time::to_meta_time;
 
@@ -25,42 +26,20 @@ pub fn status(input: &PlanInput<'_>) -> PodStatus {
     }
 
     // A finished pod that the runtime no longer has keeps its last terminal status.
-    let reported = [input.state.status.as_ref(), input.pod.status.as_ref()];
     if finished
         && input.observed.is_none()
-        && let Some(last) = reported
-            .into_iter()
-            .flatten()
-            .find(|reported| reported.container_statuses.is_some() && is_terminal(reported))
+        && let Some(last) = last_terminal_status(input)
     {
         return last.clone();
     }
 
     let phase = phase(input, &summary, stopped);
     let conditions = conditions(input, &summary, phase, previous);
-    // A final phase lets controllers replace the pod and the scheduler reuse its resources, so it waits for the last container.
-    let phase = match !stopped && !has_terminal_phase(input) && raftsman_api::pod::is_terminal_phase(phase) {
-        true => previous
-            .filter(|previous| !is_terminal(previous))
-            .and_then(|previous| previous.phase.as_deref())
-            .unwrap_or("Running"),
-        false => phase,
-    };
+    let phase = reported_phase(input, phase, previous, stopped);
 
     let host_ips: Vec<String> = input.host_ips.iter().map(ToString::to_string).collect();
-    let mut pod_ips: Vec<PodIP> = match input.observed {
-        Some(_) if input.host_network() => host_ips.iter().map(|ip| PodIP { ip: ip.clone() }).collect(),
-        Some(pod) => pod.addresses.iter().map(|ip| PodIP { ip: ip.to_string() }).collect(),
-        None => Vec::new(),
-    };
-    if pod_ips.is_empty() && terminating {
-        pod_ips = previous.and_then(|previous| previous.pod_ips.clone()).unwrap_or_default();
-    }
-
-    let known_start = input.pod.status.as_ref().and_then(|status| status.start_time.clone());
-    let started = previous.and_then(|previous| previous.start_time.clone()).or(known_start);
-    // A pod that awaits its first fencing grant has no start time, so the leader may still reassign it.
-    let started = started.or_else(|| (!input.is_frozen()).then(|| to_meta_time(input.state.first_seen)));
+    let pod_ips = pod_ips(input, &host_ips, previous, terminating);
+    let started = start_time(input, previous);
 
     let (reason, message) = match &input.state.terminal {
         Some((reason, message)) => (Some(reason.clone()), Some(message.clone())),
@@ -109,6 +88,49 @@ pub fn status(input: &PlanInput<'_>) -> PodStatus {
         start_time: started,
         ..PodStatus::default()
     }
+}
+
+fn last_terminal_status<'a>(input: &PlanInput<'a>) -> Option<&'a PodStatus> {
+    let reported = [input.state.status.as_ref(), input.pod.status.as_ref()];
+    reported.into_iter().flatten().find(|reported| reported.container_statuses.is_some() && is_terminal(reported))
+}
+
+/// A final phase lets controllers replace the pod and the scheduler reuse its resources, so it waits for the last
+/// container.
+fn reported_phase<'a>(
+    input: &PlanInput<'_>,
+    phase: &'a str,
+    previous: Option<&'a PodStatus>,
+    stopped: bool,
+) -> &'a str {
+    match !stopped && !has_terminal_phase(input) && raftsman_api::pod::is_terminal_phase(phase) {
+        true => previous
+            .filter(|previous| !is_terminal(previous))
+            .and_then(|previous| previous.phase.as_deref())
+            .unwrap_or("Running"),
+        false => phase,
+    }
+}
+
+fn pod_ips(input: &PlanInput<'_>, host_ips: &[String], previous: Option<&PodStatus>, terminating: bool) -> Vec<PodIP> {
+    let mut pod_ips: Vec<PodIP> = match input.observed {
+        Some(_) if input.host_network() => host_ips.iter().map(|ip| PodIP { ip: ip.clone() }).collect(),
+        Some(pod) => pod.addresses.iter().map(|ip| PodIP { ip: ip.to_string() }).collect(),
+        None => Vec::new(),
+    };
+    if pod_ips.is_empty() && terminating {
+        pod_ips = previous.and_then(|previous| previous.pod_ips.clone()).unwrap_or_default();
+    }
+
+    pod_ips
+}
+
+fn start_time(input: &PlanInput<'_>, previous: Option<&PodStatus>) -> Option<Time> {
+    let known_start = input.pod.status.as_ref().and_then(|status| status.start_time.clone());
+    let started = previous.and_then(|previous| previous.start_time.clone()).or(known_start);
+
+    // A pod that awaits its first fencing grant has no start time, so the leader may still reassign it.
+    started.or_else(|| (!input.is_frozen()).then(|| to_meta_time(input.state.first_seen)))
 }
 
 /// Reports the containers of a finished pod that were due to run as failed, like `TerminatePod` in the kubelet's

@@ -14,7 +14,7 @@ use raftsman_proto::batch::InvalidBatch;
 use raftsman_proto::v1::master_message::Message as FromMaster;
 use raftsman_proto::v1::masters_client::MastersClient;
 use raftsman_proto::v1::node_message::Message;
-use raftsman_proto::v1::{Heartbeat, Hello, MasterMessage, NodeMessage, Put};
+use raftsman_proto::v1::{Answer, Heartbeat, Hello, MasterMessage, NodeMessage, Put, Welcome};
 use raftsman_util::error::error_chain;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
@@ -88,27 +88,7 @@ pub async fn run_session(
     let (sender, receiver) = mpsc::channel::<NodeMessage>(QUEUE_CAPACITY);
     let send = |message: Message| sender.try_send(NodeMessage { message: Some(message) }).is_ok();
 
-    let position = desired.position();
-    let revision = position.revision;
-    let epoch = position.epoch;
-    let cluster_id = context.cluster_id.to_owned();
-    let node = context.node.to_owned();
-    let hello = Hello {
-        cluster_id,
-        node,
-        address: context.address.to_string(),
-        revision,
-        epoch,
-        mounts_tokens: true,
-        enforces_policies: true,
-        detects_rollback: true,
-        dials_back: true,
-        reads_batches: true,
-        bucket_digests: desired.bucket_digests.offer(),
-        object_digests: desired.held.offer(),
-        lineage: context.lineage.followed(),
-    };
-
+    let hello = build_hello(context, desired);
     let mut heartbeats = Heartbeats::new(context.node, desired.announcers(), context.lease.interval());
     send(Message::Hello(hello));
     send(Message::Heartbeat(Heartbeat { sequence: heartbeats.next() }));
@@ -131,100 +111,61 @@ pub async fn run_session(
     loop {
         let is_scaled = heartbeats.is_scaled();
         tokio::select! {
-                    message = inbound.message() => match message {
-                        Ok(Some(message)) => {
-                            // Any message shows that the master is serving.
-                            last_received = Instant::now();
-                            let Some(message) = message.message else { continue };
+            message = inbound.message() => match message {
+                Ok(Some(message)) => {
+                    // Any message shows that the master is serving.
+                    last_received = Instant::now();
+                    let Some(message) = message.message else { continue };
 
-                            desired.bucket_digests.observe(&message);
-                            desired.held.observe(&message, copy_of);
-                            match message {
-                                FromMaster::Welcome(welcome) => {
-                                    if let Err(conflict) = context.lineage.follow(&welcome).await {
-                                        return SessionEnd::OtherHistory(conflict);
-                                    }
-
-                                    *welcomed = true;
-                                    context.master.clone_into(&mut context.stream_master.write());
-                                    desired.connected(&welcome, start_epoch);
-                                    context.members.write().clone_from(&welcome.masters);
-        if welcome.masters.iter().any(|master| !context.known_masters.read().contains(master)) {
-        context.known_masters.write().clone_from(&welcome.masters);
-        desired.notify_masters_changed();
-        }
-
-                                    context.outbox.reconnected();
-                                }
-                                FromMaster::Masters(list) => {
-                                    context.known_masters.write().clone_from(&list.masters);
-                                    context.members.write().clone_from(&list.masters);
-                                    desired.update_masters(&list);
-        desired.notify_masters_changed();
-                                }
-                                FromMaster::PoliciesFollow(_) => desired.policies_follow(),
-                                FromMaster::HeartbeatAck(ack) => {
-                                    let Some(sent) = heartbeats.acknowledge(ack.sequence) else { continue };
-                                    heartbeats.set_interval(context.lease.heartbeat_acknowledged(sent.boottime, &ack));
-                                    // Until the full sync is complete, the cache may predate this stream.
-                                    if *welcomed && desired.is_complete() {
-                                        context.last_acked_heartbeat.send_replace(Some(sent.at));
-                                    }
-                                }
-                                FromMaster::DialBack(request) => context.tunnel_requests.push(request, &desired.position().masters),
-                                FromMaster::Put(put) => desired.put(put),
-                                FromMaster::Delete(delete) => desired.delete(delete),
-                                FromMaster::Batch(batch) => {
-                                    if let Err(error) = desired.batch(&batch, context.node) {
-                                        return SessionEnd::InvalidBatch(error);
-                                    }
-                                }
-                                FromMaster::UnchangedBuckets(unchanged) => desired.unchanged_buckets(&unchanged, context.node),
-                                FromMaster::UnchangedObjects(unchanged) => match desired.held.confirm(&unchanged.digests) {
-                                    Some(puts) => puts.into_iter().for_each(|put| desired.put(put)),
-                                    None => return SessionEnd::UnknownDigest,
-                                },
-                                FromMaster::Synced(synced) => desired.synced(&synced),
-                                FromMaster::Answer(response) => {
-                                    let now = Instant::now();
-                                    let result = context.outbox.acknowledge(response.sequence, &response.error, response.gone, now);
-                                    match result {
-                                        Some(result) if result.gone => desired.gone(result.uid),
-                                        Some(ReportResult { uid, grant: Some(grant), .. }) => desired.on_grant(uid, grant),
-                                        // A report about the node itself may arrive before its registration.
-                                        Some(ReportResult { uid, error: Some(error), .. })
-                                            if uid.is_empty() && !desired.has_node(context.node) =>
-                                        {
-                                            tracing::debug!(error, "the node is not registered yet; will resend the report");
-                                        }
-                                        Some(ReportResult { uid, error: Some(error), .. }) => {
-                                            tracing::warn!(uid, error, "master failed to apply a report; will resend");
-                                        }
-                                        _ => {}
-                                    }
-                                }
-                            }
-                        }
-                        Ok(None) => return SessionEnd::Closed,
-                        Err(status) => return end_from_status(&status),
-                    },
-                    Ok(()) = lease_epoch.changed() => return SessionEnd::LeaseEpochChanged,
-                    () = heartbeats.due() => {
-                        let idle_timeout = heartbeats.idle_timeout();
-                        if last_received.elapsed() > idle_timeout {
-                            return SessionEnd::TimedOut(idle_timeout);
-                        }
-
-                        send(Message::Heartbeat(Heartbeat { sequence: heartbeats.next() }));
-                        last_resend = save_and_resend(desired, *welcomed);
-                    }
-                    () = sleep_until(last_resend + MIN_INTERVAL), if is_scaled => {
-                        last_resend = save_and_resend(desired, *welcomed);
-                    }
-                    () = context.outbox.notified(), if *welcomed => {
-                        context.outbox.flush(Instant::now(), |message| sender.try_send(message).is_ok());
+                    let handled = handle_message(context, message, start_epoch, desired, &mut heartbeats, welcomed);
+                    if let Err(end) = handled.await {
+                        return end;
                     }
                 }
+                Ok(None) => return SessionEnd::Closed,
+                Err(status) => return end_from_status(&status),
+            },
+            Ok(()) = lease_epoch.changed() => return SessionEnd::LeaseEpochChanged,
+            () = heartbeats.due() => {
+                let idle_timeout = heartbeats.idle_timeout();
+                if last_received.elapsed() > idle_timeout {
+                    return SessionEnd::TimedOut(idle_timeout);
+                }
+
+                send(Message::Heartbeat(Heartbeat { sequence: heartbeats.next() }));
+                last_resend = save_and_resend(desired, *welcomed);
+            }
+            () = sleep_until(last_resend + MIN_INTERVAL), if is_scaled => {
+                last_resend = save_and_resend(desired, *welcomed);
+            }
+            () = context.outbox.notified(), if *welcomed => {
+                context.outbox.flush(Instant::now(), |message| sender.try_send(message).is_ok());
+            }
+        }
+    }
+}
+
+fn build_hello(context: &SessionContext<'_>, desired: &DesiredState) -> Hello {
+    let position = desired.position();
+    let revision = position.revision;
+    let epoch = position.epoch;
+    let cluster_id = context.cluster_id.to_owned();
+    let node = context.node.to_owned();
+
+    Hello {
+        cluster_id,
+        node,
+        address: context.address.to_string(),
+        revision,
+        epoch,
+        mounts_tokens: true,
+        enforces_policies: true,
+        detects_rollback: true,
+        dials_back: true,
+        reads_batches: true,
+        bucket_digests: desired.bucket_digests.offer(),
+        object_digests: desired.held.offer(),
+        lineage: context.lineage.followed(),
     }
 }
 
@@ -243,6 +184,90 @@ async fn open_stream(
         Ok(Ok(response)) => Ok(response.into_inner()),
         Ok(Err(status)) => Err(end_from_status(&status)),
         Err(_) => Err(SessionEnd::TimedOut(HELLO_TIMEOUT)),
+    }
+}
+
+/// Applies one message from the master. An error ends the session.
+async fn handle_message(
+    context: &SessionContext<'_>,
+    message: FromMaster,
+    start_epoch: u32,
+    desired: &mut DesiredState,
+    heartbeats: &mut Heartbeats,
+    welcomed: &mut bool,
+) -> Result<(), SessionEnd> {
+    desired.bucket_digests.observe(&message);
+    desired.held.observe(&message, copy_of);
+
+    match message {
+        FromMaster::Welcome(welcome) => {
+            context.lineage.follow(&welcome).await.map_err(SessionEnd::OtherHistory)?;
+
+            *welcomed = true;
+            handle_welcome(context, &welcome, start_epoch, desired);
+        }
+        FromMaster::Masters(list) => {
+            context.known_masters.write().clone_from(&list.masters);
+            context.members.write().clone_from(&list.masters);
+            desired.update_masters(&list);
+            desired.notify_masters_changed();
+        }
+        FromMaster::PoliciesFollow(_) => desired.policies_follow(),
+        FromMaster::HeartbeatAck(ack) => {
+            let Some(sent) = heartbeats.acknowledge(ack.sequence) else { return Ok(()) };
+            heartbeats.set_interval(context.lease.heartbeat_acknowledged(sent.boottime, &ack));
+            // Until the full sync is complete, the cache may predate this stream.
+            if *welcomed && desired.is_complete() {
+                context.last_acked_heartbeat.send_replace(Some(sent.at));
+            }
+        }
+        FromMaster::DialBack(request) => context.tunnel_requests.push(request, &desired.position().masters),
+        FromMaster::Put(put) => desired.put(put),
+        FromMaster::Delete(delete) => desired.delete(delete),
+        FromMaster::Batch(batch) => {
+            desired.batch(&batch, context.node).map_err(SessionEnd::InvalidBatch)?;
+        }
+        FromMaster::UnchangedBuckets(unchanged) => desired.unchanged_buckets(&unchanged, context.node),
+        FromMaster::UnchangedObjects(unchanged) => match desired.held.confirm(&unchanged.digests) {
+            Some(puts) => puts.into_iter().for_each(|put| desired.put(put)),
+            None => return Err(SessionEnd::UnknownDigest),
+        },
+        FromMaster::Synced(synced) => desired.synced(&synced),
+        FromMaster::Answer(response) => handle_answer(context, &response, desired),
+    }
+
+    Ok(())
+}
+
+fn handle_welcome(context: &SessionContext<'_>, welcome: &Welcome, start_epoch: u32, desired: &mut DesiredState) {
+    context.master.clone_into(&mut context.stream_master.write());
+    desired.connected(welcome, start_epoch);
+
+    context.members.write().clone_from(&welcome.masters);
+    if welcome.masters.iter().any(|master| !context.known_masters.read().contains(master)) {
+        context.known_masters.write().clone_from(&welcome.masters);
+        desired.notify_masters_changed();
+    }
+
+    context.outbox.reconnected();
+}
+
+/// Applies the master's response to a report from the outbox.
+fn handle_answer(context: &SessionContext<'_>, response: &Answer, desired: &mut DesiredState) {
+    let now = Instant::now();
+    let result = context.outbox.acknowledge(response.sequence, &response.error, response.gone, now);
+
+    match result {
+        Some(result) if result.gone => desired.gone(result.uid),
+        Some(ReportResult { uid, grant: Some(grant), .. }) => desired.on_grant(uid, grant),
+        // A report about the node itself may arrive before its registration.
+        Some(ReportResult { uid, error: Some(error), .. }) if uid.is_empty() && !desired.has_node(context.node) => {
+            tracing::debug!(error, "the node is not registered yet; will resend the report");
+        }
+        Some(ReportResult { uid, error: Some(error), .. }) => {
+            tracing::warn!(uid, error, "master failed to apply a report; will resend");
+        }
+        _ => {}
     }
 }
 

@@ -32,6 +32,7 @@ fn each_record(value: &mut Value, change: &impl Fn(&mut serde_json::Map<String, 
     match value {
         Value::Object(entries) => {
             entries.values_mut().for_each(|inner| each_record(inner, change));
+
             let plain = !entries.contains_key("secs_since_epoch");
             let variant = entries.len() == 1 && entries.keys().all(|key| key.starts_with(char::is_uppercase));
             if plain && !variant {

@@ -51,9 +51,11 @@ fn check(directory: &Path, layers: usize) -> io::Result<()> {
             "the image has {layers} layers; overlayfs supports at most {MAX_LAYERS}"
         )));
     }
+
     if dir.contains([',', ':', '\\']) {
         return Err(io::Error::other(format!("overlayfs cannot use the directory {dir}: its name has , : or \\")));
     }
+
     Ok(())
 }
 

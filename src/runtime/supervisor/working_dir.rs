@@ -83,6 +83,7 @@ fn open(root: &File, path: &Path) -> io::Result<OwnedFd> {
                     Err(error) => return Err(error.into()),
                 }
             }
+
             sys::open_in_root(root, path, flags)
         }
         (opened, _) => opened,

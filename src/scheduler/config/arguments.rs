@@ -269,6 +269,7 @@ impl PluginArgs {
                 let args: PodAffinityArgs = parse_args(args)?;
                 let required = args.hard_pod_affinity_weight.unwrap_or(AffinityWeights::default().required);
                 let required = check_range("hardPodAffinityWeight", required, 100)?;
+
                 self.affinity = AffinityWeights {
                     required,
                     ignore_existing_preferred: args.ignore_preferred_terms_of_existing_pods,

@@ -135,7 +135,7 @@ fn failed_compare_changes_nothing() {
         (Compare::Term(6), false, 0),
     ];
 
-    for (compare, holds, found) in cases {
+    for (compare, holds, revision) in cases {
         let mut state = State::default();
         state.apply(1, &txn(vec![object.clone(), deleting.clone()]));
 
@@ -144,7 +144,7 @@ fn failed_compare_changes_nothing() {
         if holds {
             assert_eq!(applied.outcome, Some(Outcome::Committed(vec![3])), "{compare:?}");
         } else {
-            assert_eq!(applied.outcome, Some(Outcome::Failed { compare: 1, found }), "{compare:?}");
+            assert_eq!(applied.outcome, Some(Outcome::Failed { compare: 1, found: revision }), "{compare:?}");
             assert_eq!((applied.changes.len(), state.revision()), (0, 2), "{compare:?}");
         }
     }

@@ -128,6 +128,7 @@ impl Worker {
                     self.join();
                     let _ = done.send(());
                 };
+
                 if std::thread::Builder::new().name("raft-end".into()).spawn(join).is_ok() {
                     let _ = end.await;
                 }

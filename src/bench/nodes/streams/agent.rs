@@ -99,12 +99,14 @@ impl Agent {
         let send = move |message: Up| drop(sender.unbounded_send(NodeMessage { message: Some(message) }));
         send(Up::Hello(self.hello()));
         send(session.heartbeat(&host));
+
         let response = timeout(REQUEST_TIMEOUT, client.connect(outbound)).await.context("no response to Hello")?;
         let mut inbound = response?.into_inner();
 
         let mut last_received = Instant::now();
         let mut last_registration = None::<Instant>;
         let mut tokens = FuturesUnordered::<BoxFuture<'static, (String, bool)>>::new();
+
         loop {
             if session.is_welcomed
                 && !self.is_registered
@@ -153,6 +155,7 @@ impl Agent {
                     if host.must_leave(session.master) {
                         return Ok(());
                     }
+
                     send(session.heartbeat(&host));
                 }
             }

@@ -205,6 +205,7 @@ fn run_step<'a>(
             Step::Nodes => {
                 cluster.start_nodes(options).await?;
                 cluster.pause(cluster.rest_period).await?;
+
                 let rest = cluster.rest().await?;
                 cluster.idle_cores = rest.total_cpu_percent / 100.0;
                 results.nodes_only = Some(rest);
@@ -214,6 +215,7 @@ fn run_step<'a>(
                 let resident = cluster.servers.resident_bytes();
                 let term = cluster.term().await?;
                 let growth = load::grow(cluster, pods..target).await?;
+
                 let rest = cluster.rest().await?;
                 let (leader, follower) = cluster.memory_growth(&resident).await?;
                 let elections = cluster.term().await?.zip(term).map(|(now, before)| now - before);
@@ -244,6 +246,7 @@ fn run_step<'a>(
         if matches!(step, Step::Failover | Step::Restart) {
             cluster.rebalance().await?;
         }
+
         anyhow::Ok(())
     };
 

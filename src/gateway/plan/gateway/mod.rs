@@ -159,6 +159,7 @@ fn selects(cache: &ObjectCache, filter: &NamespaceFilter, own_namespace: &str, n
             let labels =
                 cache.namespaces.get(&NamespacedName::new("", namespace)).map(|object| &object.metadata.labels);
             let label = |key: &str| labels?.as_ref()?.get(key).map(String::as_str);
+
             selector.is_some_and(|selector| selector.matches(label))
         }
         Some("None") => false,

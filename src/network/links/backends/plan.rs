@@ -233,7 +233,9 @@ pub(super) mod tests {
             },
             ..peer(2)
         };
+
         let plan = plan(&context(&own), Vxlan, &[Vxlan].into(), &[unsupported, peer_with(3, &[], &[])]);
+
         let reason = "pods of node n2 cannot be reached: it accepts host-gw (this kernel has no VXLAN), and this node sends with vxlan";
         let messages: Vec<String> = plan.unreachable.iter().map(ToString::to_string).collect();
         assert_eq!(messages, [reason], "a peer that has just joined is not reported");

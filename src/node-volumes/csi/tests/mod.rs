@@ -81,11 +81,13 @@ impl Fixture {
                 "csi": {"driver": NAME, "volumeHandle": "v1", "volumeAttributes": {"a": "b"}},
             }}),
         );
+
         self.put(
             "persistentvolumeclaims",
             &json!({"metadata": {"name": "data", "namespace": "ns", "uid": "c"},
             "spec": {"volumeName": "pv"}, "status": {"phase": "Bound"}}),
         );
+
         self.put(
             "storage.k8s.io/volumeattachments",
             &json!({"metadata": {"name": "va"},

@@ -253,6 +253,7 @@ impl Simulation {
 
                 // The agent passes the grant again, in case the supervisor froze the pod first.
                 self.admit(self.granted_epoch)?;
+
                 if self.requested_epoch != epoch && !self.lost() {
                     self.requested_epoch = epoch;
                     let delay = self.delay();
@@ -263,6 +264,7 @@ impl Simulation {
                 if !self.shared_lease.admits(self.admitted, at(self.boottime())) {
                     self.admitted = 0;
                 }
+
                 self.asleep = false;
                 if self.admitted != 0 {
                     self.check_later();
@@ -273,6 +275,7 @@ impl Simulation {
                 if granted && self.bug != Bug::UnwrittenGrant {
                     self.revision += 1;
                 }
+
                 let delay = self.delay();
                 if !self.lost() {
                     self.after(delay, Step::Grant { epoch, granted });

@@ -82,6 +82,7 @@ fn validate_sources(source: &EnvVarSource, path: &str) -> Vec<Cause> {
     if let Some(selector) = &source.file_key_ref {
         causes.extend(validate_file_key_ref(selector, &format!("{path}.fileKeyRef")));
     }
+
     causes
 }
 

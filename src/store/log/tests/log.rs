@@ -176,6 +176,7 @@ proptest! {
                     Step::Truncate { back } => {
                         let keep = model.len().saturating_sub(back as usize);
                         model.truncate(keep);
+
                         let after = model.last().map(|e| e.log_id()).or(purged);
                         log.storage.truncate_after(after).await.unwrap();
                     }
@@ -195,6 +196,7 @@ proptest! {
                 let last = model.last().map(|e| e.log_id()).or(purged);
                 assert_eq!(log.bounds().await, (purged, last));
                 assert_eq!(log.read(0, u64::MAX).await, model);
+
                 if let (Some(first), true) = (model.first(), model.len() > 2) {
                     let start = first.index() + 1;
                     let end = start + model.len() as u64 / 2;

@@ -41,6 +41,7 @@ fn at(index: u64, term: u64, leader: u64, members: &Arc<Membership>) -> Option<P
 fn rejects_peers_with_two_lineages() {
     let alone = members(7, &[2], &[], &[1, 3]);
     let of = |id: u64, lineage: u64| (id, at(9, 5, 1, &alone).map(|identity| PeerIdentity { lineage, ..identity }));
+
     assert_eq!(lineage_of(&responses([of(2, 77), (3, empty()), (4, None)])), Ok(77));
     assert!(
         lineage_of(&responses([of(2, 77), of(3, lineage::INITIAL)]))
@@ -48,6 +49,7 @@ fn rejects_peers_with_two_lineages() {
             .to_string()
             .contains("empty DATA_DIR/store")
     );
+
     assert_eq!(lineage_of(&responses([(2, empty()), (3, empty())])), Ok(lineage::INITIAL));
     // A recovered cluster has a single voter, whose response is enough; this member is now a learner.
     assert!(decide(1, &Ok(()), &responses([of(2, 77), (3, None)]), None).is_ok());

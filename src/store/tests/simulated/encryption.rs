@@ -165,6 +165,7 @@ fn run_random_faults(seed: u64) -> u64 {
         for n in 0..rng.range(0..150) {
             client.propose(put("secrets", &format!("s{}", n % 20), SECRET_TEXT)).await.unwrap();
         }
+
         raise_level(&world, &context).await;
 
         let mut rotations = 0;
@@ -199,6 +200,7 @@ fn run_random_faults(seed: u64) -> u64 {
                         // Unknown outcome: the write may still commit later.
                         _ => drop(written.remove(&name)),
                     }
+
                     let _ = client.propose(put("configmaps", "c", PUBLIC_TEXT)).await;
                 }
             }
