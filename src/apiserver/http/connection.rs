@@ -56,7 +56,7 @@ const MAX_HEADER_LIST_SIZE: u32 = 64 * 1024;
 const MAX_SEND_BUFFER_SIZE: usize = 128 * 1024;
 
 pub(super) struct Connection {
-    pub front: Arc<Handler>,
+    pub handler: Arc<Handler>,
     pub tls: ServerTls,
     pub anonymous_limiter: Arc<ConnectionLimiter>,
     pub slot: Slot,
@@ -80,7 +80,7 @@ struct Activity {
 
 /// Passes the requests of one connection to the handler.
 struct RequestService {
-    front: Arc<Handler>,
+    handler: Arc<Handler>,
     peer: SocketAddr,
     client: Client,
     /// The peer has too many connections without a certificate, so every request is rejected.
@@ -114,7 +114,7 @@ impl Connection {
 
         let activity = Arc::<Activity>::default();
         let requests = RequestService {
-            front: self.front.clone(),
+            handler: self.handler.clone(),
             peer,
             client,
             over_limit,
@@ -126,7 +126,7 @@ impl Connection {
         let service = service_fn(move |request| requests.handle(request));
         let mut connection = pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
 
-        let mut shutdown = pin!(activity.wait_for_shutdown(&self.front.shutdown));
+        let mut shutdown = pin!(activity.wait_for_shutdown(&self.handler.shutdown));
         let mut idle_timeout = pin!(activity.wait_for_idle_timeout());
         let mut draining = false;
 
@@ -238,15 +238,15 @@ impl Activity {
 impl RequestService {
     fn handle(&self, mut request: Request<Incoming>) -> impl Future<Output = Result<HttpResponse, Infallible>> + use<> {
         self.activity.first_request.cancel();
-        if self.front.api.config().audit.is_some() {
+        if self.handler.api.config().audit.is_some() {
             request.extensions_mut().insert(self.peer);
         }
-        if operations::moves_service(&self.front, &request) {
+        if operations::moves_service(&self.handler, &request) {
             self.drain_token.lock().take();
         }
 
         let authn = self.check_certificate();
-        let front = self.front.clone();
+        let handler = self.handler.clone();
         let rejected_peer = self.over_limit.then_some(self.peer.ip());
         let http1_activity = (request.version() < Version::HTTP_2).then(|| self.activity.clone());
 
@@ -255,11 +255,11 @@ impl RequestService {
                 return Ok(response::error_response(&too_many_connections(address)));
             }
 
-            let mut response = front.handle(request, authn).await;
+            let mut response = handler.handle(request, authn).await;
 
             if let Some(activity) = http1_activity {
                 *activity.last_http1_response.lock() = Some(Instant::now());
-                if front.shutdown.is_cancelled() && response.status() != StatusCode::SWITCHING_PROTOCOLS {
+                if handler.shutdown.is_cancelled() && response.status() != StatusCode::SWITCHING_PROTOCOLS {
                     response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
                 }
             }
@@ -273,7 +273,7 @@ impl RequestService {
         let Some(expiry) = self.client.expiry else { return self.client.authn.clone() };
 
         let remaining = expiry.saturating_sub(jiff::Timestamp::now().as_second());
-        self.front.metrics.record_client_certificate(remaining);
+        self.handler.metrics.record_client_certificate(remaining);
         if remaining < 0 {
             self.activity.certificate_expired.cancel();
             return Err(AuthnError::rejected(CertificateError::Expired));

@@ -44,40 +44,45 @@ pub(crate) fn searched_resource(path: &[String], query: &str) -> Option<Attribut
 }
 
 /// The path itself needs no right: each stream is authorized instead.
-pub(super) async fn handle(front: &Handler, route: Route, user: UserInfo, head: Parts) -> Result<HttpResponse, Status> {
+pub(super) async fn handle(
+    handler: &Handler,
+    route: Route,
+    user: UserInfo,
+    head: Parts,
+) -> Result<HttpResponse, Status> {
     if head.method != Method::GET {
         return Err(Status::new(405, "MethodNotAllowed", "log search supports only GET"));
     }
     // The seat is released before any host is asked, because a host that is down would hold it for seconds.
-    let seat = front.acquire_seat(&user, &head).await.1?;
+    let seat = handler.acquire_seat(&user, &head).await.1?;
     let mut query = Query::parse(head.uri.query().unwrap_or_default()).map_err(|error| to_status(&error.into()))?;
     // A master that is cut off misses revocations. Administrators' rights are fixed, and they need logs most in an outage.
     let needs_quorum = query.follow || !user.is_in_group(MASTERS);
-    let mut health = front.api.store().health();
+    let mut health = handler.api.store().health();
     if needs_quorum {
         let Health { ready, reason } = health.borrow().clone();
         if !ready {
             return Err(Status::unavailable(format!("this master is not ready: {reason}")));
         }
-        front.api.store().read().await.map_err(|error| store_error(&error))?;
+        handler.api.store().read().await.map_err(|error| store_error(&error))?;
     }
 
-    let access = Arc::new(LogAccess::new(front.api.clone(), user.clone(), &query));
+    let access = Arc::new(LogAccess::new(handler.api.clone(), user.clone(), &query));
     access.authorize()?;
 
     let readable = access.readable_namespaces();
-    let right = counted_right(&front.api.store().view(), &query, &readable);
-    let owner = shares::search_owner(front.api.access(), &front.api.store().view(), &user, &right);
-    let permit = front.admit_tenant_request(&user, &right, RequestKind::LogSearch)?;
+    let right = counted_right(&handler.api.store().view(), &query, &readable);
+    let owner = shares::search_owner(handler.api.access(), &handler.api.store().view(), &user, &right);
+    let permit = handler.admit_tenant_request(&user, &right, RequestKind::LogSearch)?;
 
     if query.namespaces.is_empty() {
         query.namespaces = readable;
     }
     drop(seat);
-    let coordinator = front.operations.log_search().ok_or_else(|| to_status(&SearchError::Unsupported))?;
+    let coordinator = handler.operations.log_search().ok_or_else(|| to_status(&SearchError::Unsupported))?;
 
     let names =
-        NameCheck { api: &front.api, coordinator: &coordinator, user: &user, owner: &owner, access: access.clone() };
+        NameCheck { api: &handler.api, coordinator: &coordinator, user: &user, owner: &owner, access: access.clone() };
     Box::pin(names.run(&query)).await?;
 
     if route == Route::Histogram {
@@ -85,7 +90,7 @@ pub(super) async fn handle(front: &Handler, route: Route, user: UserInfo, head: 
         return Ok(response::json(200, &json!(histogram)));
     }
     let chunks = coordinator.search(query, &owner, access).await.map_err(|error| to_status(&error))?;
-    let shutdown = front.shutdown.clone();
+    let shutdown = handler.shutdown.clone();
     // The client then resumes on another master.
     let ended = async move {
         tokio::select! {

@@ -65,18 +65,18 @@ pub trait Operations: Send + Sync + 'static {
 }
 
 /// See [`Operations::moves_service`].
-pub(super) fn moves_service<B>(front: &Handler, request: &Request<B>) -> bool {
+pub(super) fn moves_service<B>(handler: &Handler, request: &Request<B>) -> bool {
     let path = request.uri().path();
     // Checking the prefix avoids parsing the path twice for Kubernetes API requests.
     path.starts_with("/raftsman/")
         && matches!(parse(path), Path::Operation(path) if {
             let segments: Vec<&str> = path.iter().map(String::as_str).collect();
-            front.operations.moves_service(request.method(), &segments)
+            handler.operations.moves_service(request.method(), &segments)
         })
 }
 
 pub(super) async fn handle<B>(
-    front: &Arc<Handler>,
+    handler: &Arc<Handler>,
     path: Vec<String>,
     params: &Params,
     authn: AuthnResult,
@@ -90,25 +90,25 @@ where
     let verb = request.method().as_str().to_lowercase();
 
     if let Some(route) = logs::Route::from_path(&path) {
-        let user = front.effective_user(&request, authn);
+        let user = handler.effective_user(&request, authn);
         let (head, _) = request.into_parts();
         let result = match user {
-            Ok(user) => logs::handle(front, route, user, head).await,
+            Ok(user) => logs::handle(handler, route, user, head).await,
             Err(status) => Err(status),
         };
         let response = result.unwrap_or_else(|status| response::error_response(&status));
 
         // Like a watch, a search has no meaningful latency.
-        front.metrics.record_request(verb_name(&verb), "", response.status().as_u16(), None);
+        handler.metrics.record_request(verb_name(&verb), "", response.status().as_u16(), None);
         return response;
     }
 
-    let response = match dispatch(front, path, params, authn, request).await {
-        Ok(((200, value), Some(followed))) => followed.into_response(front, value),
+    let response = match dispatch(handler, path, params, authn, request).await {
+        Ok(((200, value), Some(followed))) => followed.into_response(handler, value),
         Ok(((code, value), _)) => response::json(code, &value),
         Err(status) => response::error_response(&status),
     };
-    front.metrics.record_request(verb_name(&verb), "", response.status().as_u16(), Some(start.elapsed()));
+    handler.metrics.record_request(verb_name(&verb), "", response.status().as_u16(), Some(start.elapsed()));
     response
 }
 
@@ -125,7 +125,7 @@ fn verb_name(verb: &str) -> &'static str {
 
 /// Authorizes and executes the operation. Returns its result and, for `watch=true`, the state needed to watch it.
 async fn dispatch<B>(
-    front: &Handler,
+    handler: &Handler,
     path: Vec<String>,
     params: &Params,
     authn: AuthnResult,
@@ -136,24 +136,27 @@ where
     B::Error: Into<Box<dyn Error + Send + Sync>>,
 {
     let segments: Vec<&str> = path.iter().map(String::as_str).collect();
-    let config = front.api.config();
-    let open = front.operations.is_open(&segments);
-    let user = if open { None } else { Some(front.effective_user(&request, authn)?) };
+    let config = handler.api.config();
+    let open = handler.operations.is_open(&segments);
+    let user = if open { None } else { Some(handler.effective_user(&request, authn)?) };
     let (head, body) = request.into_parts();
 
     let mut permit = None;
     let mut seat = None;
     let bounds = match &user {
         Some(user) => {
-            seat = Some(front.acquire_seat(user, &head).await.1?);
+            seat = Some(handler.acquire_seat(user, &head).await.1?);
             let verb = head.method.as_str().to_lowercase();
             let path = head.uri.path().to_owned();
-            front.authorize(user, &Attributes { verb, path, ..Attributes::default() })?;
+            handler.authorize(user, &Attributes { verb, path, ..Attributes::default() })?;
             BodyLimits::USER
         }
         None => {
             permit = Some(
-                front.metrics.admit_unauthenticated(config.max_unauthenticated).ok_or_else(|| too_many_requests(1))?,
+                handler
+                    .metrics
+                    .admit_unauthenticated(config.max_unauthenticated)
+                    .ok_or_else(|| too_many_requests(1))?,
             );
             BodyLimits::UNAUTHENTICATED
         }
@@ -166,14 +169,14 @@ where
 
     let reading = request_body::read(body, bounds);
     let body = match &user {
-        Some(user) => slow_body::read_for_user(reading, &mut seat, front.api.shares(), user).await?,
+        Some(user) => slow_body::read_for_user(reading, &mut seat, handler.api.shares(), user).await?,
         None => reading.await?,
     };
 
     let operation = Operation { method, path, user, bearer, body };
     let is_watch = params.flag("watch")? == Some(true);
-    let followed = if is_watch { OperationWatch::new(front, &operation) } else { None };
-    let result = front.operations.execute(operation).await?;
+    let followed = if is_watch { OperationWatch::new(handler, &operation) } else { None };
+    let result = handler.operations.execute(operation).await?;
     drop((permit, seat));
 
     let result = result.ok_or_else(|| {

@@ -117,7 +117,7 @@ fn verb(method: &Method, path: &ResourcePath, params: &Params) -> Result<Verb, S
 
 /// Handles a resource request.
 pub(super) async fn handle<B>(
-    front: &Arc<Handler>,
+    handler: &Arc<Handler>,
     path: ResourcePath,
     params: Params,
     user: UserInfo,
@@ -133,9 +133,9 @@ where
         Err(status) => return response::error_response(&status),
     };
 
-    let view = front.api.store().view();
-    let kinds = front.api.kinds(&view);
-    front.metrics.remove_unserved_series(&kinds);
+    let view = handler.api.store().view();
+    let kinds = handler.api.kinds(&view);
+    handler.metrics.remove_unserved_series(&kinds);
     let labels = RequestLabels::for_resource(verb.as_str(), &kinds, &path, request.headers());
     let served = kinds.by_resource(&path.group, &path.version, &path.plural);
     let deprecation = served.and_then(|kind| kind.deprecation_warning()).map(str::to_owned);
@@ -148,15 +148,15 @@ where
         Err(status) => return response::error_response(&status),
     };
 
-    let _in_flight = (!is_long_running).then(|| front.metrics.track_request());
+    let _in_flight = (!is_long_running).then(|| handler.metrics.track_request());
     let queued = (!is_stream).then(|| {
         let group = &path.group;
         let plural = &path.plural;
         let subresource = &path.subresource;
         let target = RequestTarget::Resource { group, plural, subresource, namespace: namespace(&path) };
         let digest = RequestDigest { user: &user, verb: verb.as_str(), target };
-        let class = front.fairness.classify(&view, &digest);
-        let ticket = class.request_seat(&digest, || estimate_work(front, &view, verb, &path, &params));
+        let class = handler.fairness.classify(&view, &digest);
+        let ticket = class.request_seat(&digest, || estimate_work(handler, &view, verb, &path, &params));
         (class, ticket)
     });
 
@@ -164,11 +164,11 @@ where
     drop(view);
 
     let response = match queued {
-        None => dispatch(front, verb, path, params, user, request, None).await.unwrap_or_else(status_response),
+        None => dispatch(handler, verb, path, params, user, request, None).await.unwrap_or_else(status_response),
         Some((class, ticket)) => {
             let handling = pin!(async {
                 let seat = ticket.wait().await?;
-                dispatch(front, verb, path, params, user, request, Some(seat)).await
+                dispatch(handler, verb, path, params, user, request, Some(seat)).await
             });
             let response = match request_timeout {
                 Some(request_timeout) => {
@@ -181,7 +181,7 @@ where
     };
 
     let duration = (!is_long_running).then(|| start.elapsed());
-    front.metrics.record_resource_request(labels, response.status().as_u16(), duration);
+    handler.metrics.record_resource_request(labels, response.status().as_u16(), duration);
     response::with_warnings(response, Vec::from_iter(deprecation))
 }
 
@@ -220,7 +220,7 @@ fn selects_node(selector: &str) -> bool {
 }
 
 /// Estimates the cost of a request for API Priority and Fairness.
-fn estimate_work(front: &Handler, view: &View, verb: Verb, path: &ResourcePath, params: &Params) -> WorkEstimate {
+fn estimate_work(handler: &Handler, view: &View, verb: Verb, path: &ResourcePath, params: &Params) -> WorkEstimate {
     let resource = || Resource::new(&path.group, &path.plural);
     match verb {
         Verb::List | Verb::Watch => {
@@ -239,14 +239,14 @@ fn estimate_work(front: &Handler, view: &View, verb: Verb, path: &ResourcePath, 
             WorkEstimate::list(view.table(&resource()), limit)
         }
         Verb::Create | Verb::Update | Verb::Patch | Verb::Delete if path.subresource != "token" => {
-            WorkEstimate::write(front.feeds.watch_count(&resource(), &path.namespace))
+            WorkEstimate::write(handler.feeds.watch_count(&resource(), &path.namespace))
         }
         _ => WorkEstimate::ONE,
     }
 }
 
 async fn dispatch<B>(
-    front: &Arc<Handler>,
+    handler: &Arc<Handler>,
     verb: Verb,
     path: ResourcePath,
     params: Params,
@@ -273,20 +273,20 @@ where
         name: name.unwrap_or_else(|| path.name.clone()),
         path: String::new(),
     };
-    front.api.access().authorize_selection(
-        &front.api.store().view(),
+    handler.api.access().authorize_selection(
+        &handler.api.store().view(),
         &user,
         &attributes,
         params.text("fieldSelector"),
     )?;
 
-    let permit = front.admit_tenant_request(&user, &attributes, request_kind(verb, &path))?;
-    let handling = pin!(dispatch_authorized(front, verb, path, params, user, request, seat));
+    let permit = handler.admit_tenant_request(&user, &attributes, request_kind(verb, &path))?;
+    let handling = pin!(dispatch_authorized(handler, verb, path, params, user, request, seat));
     shares::serve(permit, handling).await
 }
 
 async fn dispatch_authorized<B>(
-    front: &Arc<Handler>,
+    handler: &Arc<Handler>,
     verb: Verb,
     path: ResourcePath,
     params: Params,
@@ -306,7 +306,7 @@ where
     if path.group.is_empty() && path.plural == components::PLURAL {
         return match verb {
             _ if !path.namespace.is_empty() || !path.subresource.is_empty() => Err(not_found()),
-            Verb::Get | Verb::List => components::components(front, &path.name, &ctx),
+            Verb::Get | Verb::List => components::components(handler, &path.name, &ctx),
             _ => Err(method_not_allowed()),
         };
     }
@@ -314,76 +314,78 @@ where
     // Only the built-in metrics API has the history that the dashboard shows.
     let needs_built_in = path.group == usage::GROUP && ctx.params.flag("past")? == Some(true);
     if !needs_built_in
-        && let Some(service) = front.aggregator.find(&front.api.store().view(), &path.group, &path.version)
+        && let Some(service) = handler.aggregator.find(&handler.api.store().view(), &path.group, &path.version)
     {
         let head = RequestHead { method: &ctx.method, uri: &uri, headers: &ctx.headers };
-        return service.proxy(front, &ctx.user, head, body, upgrade).await;
+        return service.proxy(handler, &ctx.user, head, body, upgrade).await;
     }
 
     if path.group == usage::GROUP {
-        return handle_metrics(front, verb, path, &ctx).await;
+        return handle_metrics(handler, verb, path, &ctx).await;
     }
 
     if path.subresource == "proxy" && path.group.is_empty() && path.version == "v1" && path.plural == "nodes" {
         let reference = TargetRef { plural: "nodes", namespace: "", name: &path.name };
-        return stream::node_proxy(front, &Proxied { reference, rest: &path.rest }, &ctx, &uri).await;
+        return stream::node_proxy(handler, &Proxied { reference, rest: &path.rest }, &ctx, &uri).await;
     }
 
     if path.subresource == "proxy" && path.group.is_empty() && path.version == "v1" && !path.namespace.is_empty() {
         let served = matches!(path.plural.as_str(), "pods" | "services");
         let reference = TargetRef { plural: &path.plural, namespace: &path.namespace, name: &path.name };
         let proxied = Proxied { reference, rest: &path.rest };
-        return if served { proxy(front, &proxied, &ctx, &uri, body, upgrade).await } else { Err(not_found()) };
+        return if served { proxy(handler, &proxied, &ctx, &uri, body, upgrade).await } else { Err(not_found()) };
     }
 
     if verb == Verb::Create && path.group.is_empty() && path.plural == "pods" && path.subresource == "fault" {
         // Not in the registry, so that discovery and OpenAPI of the core group stay those of Kubernetes.
-        let target = resolve_target(front, &ResourcePath { subresource: String::new(), ..path }).await?;
+        let target = resolve_target(handler, &ResourcePath { subresource: String::new(), ..path }).await?;
         let body = request_body::read(body, BodyLimits::USER).await?;
-        return stream::fault(front, &target, &ctx, body).await;
+        return stream::fault(handler, &target, &ctx, body).await;
     }
 
     if verb == Verb::Create && path.name.is_empty() {
-        if let Some(response) = create_in_collection(front, &path, &ctx, body, &mut seat).await? {
+        if let Some(response) = create_in_collection(handler, &path, &ctx, body, &mut seat).await? {
             return Ok(response);
         }
         // The body is consumed, and no handler matched.
         return Err(not_found());
     }
 
-    let target = resolve_target(front, &path).await?;
+    let target = resolve_target(handler, &path).await?;
     match verb {
-        Verb::Get if target.subresource == Some(Subresource::Log) => stream::logs(front, &target, &ctx, upgrade).await,
-        Verb::Connect => stream::connect(front, &target, &ctx, upgrade).await,
-        Verb::Get => verbs::get(front, &target, &ctx).await,
+        Verb::Get if target.subresource == Some(Subresource::Log) => {
+            stream::logs(handler, &target, &ctx, upgrade).await
+        }
+        Verb::Connect => stream::connect(handler, &target, &ctx, upgrade).await,
+        Verb::Get => verbs::get(handler, &target, &ctx).await,
         Verb::List => {
-            let mut response = verbs::list(front, &target, &ctx).await?;
+            let mut response = verbs::list(handler, &target, &ctx).await?;
             if let Some(sending) = seat.and_then(Seat::hold_while_streaming) {
                 response.body_mut().on_chunk(move || sending.record_chunk());
             }
             Ok(response)
         }
-        Verb::Watch => verbs::watch(front, &target, &ctx, seat, upgrade).await,
+        Verb::Watch => verbs::watch(handler, &target, &ctx, seat, upgrade).await,
         Verb::Create | Verb::Update | Verb::Patch | Verb::Delete | Verb::DeleteCollection => {
             let body = slow_body::read_for_write(request_body::read(body, BodyLimits::USER), &mut seat).await?;
-            writes::write(front, verb, &target, &ctx, &body).await
+            writes::write(handler, verb, &target, &ctx, &body).await
         }
     }
 }
 
 /// Serves `metrics.k8s.io`. Names and labels come from the core Node and Pod objects.
 async fn handle_metrics(
-    front: &Arc<Handler>,
+    handler: &Arc<Handler>,
     verb: Verb,
     path: ResourcePath,
     ctx: &RequestContext,
 ) -> Result<HttpResponse, Status> {
     let served = path.version == usage::VERSION && path.subresource.is_empty();
     let target =
-        resolve_target(front, &ResourcePath { group: String::new(), version: "v1".to_owned(), ..path }).await?;
+        resolve_target(handler, &ResourcePath { group: String::new(), version: "v1".to_owned(), ..path }).await?;
     match verb {
         _ if !served || !target.is_core("nodes") && !target.is_core("pods") => Err(not_found()),
-        Verb::Get | Verb::List => verbs::usage(front, &target, ctx).await,
+        Verb::Get | Verb::List => verbs::usage(handler, &target, ctx).await,
         _ => Err(method_not_allowed()),
     }
 }
@@ -394,7 +396,7 @@ pub(super) fn not_found() -> Status {
 
 /// Handles a POST to a collection: objects, bindings, and reviews, which are evaluated and not stored.
 async fn create_in_collection<B>(
-    front: &Arc<Handler>,
+    handler: &Arc<Handler>,
     path: &ResourcePath,
     ctx: &RequestContext,
     body: B,
@@ -407,11 +409,11 @@ where
     if reviews::GROUPS.contains(&path.group.as_str()) && path.version == "v1" {
         let bounds = if path.plural.starts_with("selfsubject") { BodyLimits::SELF_REVIEW } else { BodyLimits::USER };
         let body =
-            slow_body::read_for_user(request_body::read(body, bounds), seat, front.api.shares(), &ctx.user).await?;
+            slow_body::read_for_user(request_body::read(body, bounds), seat, handler.api.shares(), &ctx.user).await?;
         let json = request_body::object(&ctx.headers, &body, &mut WriteOptions::default())?;
 
         let now = time::from_system(SystemTime::now()).as_second();
-        let reviewer = ReviewContext { access: front.api.access(), view: &front.api.store().view(), now };
+        let reviewer = ReviewContext { access: handler.api.access(), view: &handler.api.store().view(), now };
         return match review(&reviewer, &path.group, &path.plural, &path.namespace, &ctx.user, &json) {
             Some(response) => {
                 let format = negotiate::without_tables(&ctx.headers)?;
@@ -428,21 +430,23 @@ where
 
     if path.group.is_empty() && path.plural == "bindings" && !path.namespace.is_empty() {
         let body = slow_body::read_for_write(request_body::read(body, BodyLimits::USER), seat).await?;
-        return writes::bind(front, &path.namespace, "", ctx, &body).await.map(Some);
+        return writes::bind(handler, &path.namespace, "", ctx, &body).await.map(Some);
     }
 
-    let target = resolve_target(front, path).await?;
+    let target = resolve_target(handler, path).await?;
     let body = slow_body::read_for_write(request_body::read(body, BodyLimits::USER), seat).await?;
-    writes::write(front, Verb::Create, &target, ctx, &body).await.map(Some)
+    writes::write(handler, Verb::Create, &target, ctx, &body).await.map(Some)
 }
 
 /// Resolves a path to a kind, name and subresource.
-async fn resolve_target(front: &Handler, path: &ResourcePath) -> Result<Target, Status> {
-    let lookup = |view: &View| front.api.kinds(view).by_resource(&path.group, &path.version, &path.plural).cloned();
-    let kind = match lookup(&front.api.store().view()) {
+async fn resolve_target(handler: &Handler, path: &ResourcePath) -> Result<Target, Status> {
+    let lookup = |view: &View| handler.api.kinds(view).by_resource(&path.group, &path.version, &path.plural).cloned();
+    let kind = match lookup(&handler.api.store().view()) {
         Some(kind) => kind,
         // The CRD may be so new that this master has not applied it yet.
-        None => lookup(&front.api.store().read().await.map_err(|error| store_error(&error))?).ok_or_else(not_found)?,
+        None => {
+            lookup(&handler.api.store().read().await.map_err(|error| store_error(&error))?).ok_or_else(not_found)?
+        }
     };
 
     let info = kind.info();

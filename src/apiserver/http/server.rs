@@ -38,7 +38,7 @@ pub enum ServerError {
 
 /// The HTTPS server of the Kubernetes API.
 pub struct Server {
-    front: Arc<Handler>,
+    handler: Arc<Handler>,
     tls: ServerTls,
     slots: Arc<Slots>,
     anonymous_limiter: Arc<ConnectionLimiter>,
@@ -69,7 +69,7 @@ impl Server {
         let fairness = FlowController::new(api.config().max_in_flight);
         let metrics = api.metrics().for_listener();
 
-        let front = Handler {
+        let handler = Handler {
             api,
             nodes,
             operations,
@@ -86,7 +86,7 @@ impl Server {
         };
 
         Ok(Self {
-            front: Arc::new(front),
+            handler: Arc::new(handler),
             tls: tls.clone(),
             slots,
             anonymous_limiter,
@@ -129,7 +129,7 @@ impl Server {
                     }
                 },
                 Some(_) = connections.join_next() => {}
-                _ = adjust_interval.tick() => self.front.fairness.adjust(),
+                _ = adjust_interval.tick() => self.handler.fairness.adjust(),
                 () = shutdown.cancelled() => break,
             }
         }
@@ -141,7 +141,7 @@ impl Server {
         drop(listener);
 
         self.drain_tracker.close();
-        self.front.shutdown.cancel();
+        self.handler.shutdown.cancel();
         let drained = async { while connections.join_next().await.is_some() {} };
         if tokio::time::timeout(SHUTDOWN_GRACE_PERIOD, drained).await.is_err() {
             tracing::info!("some clients did not finish their requests in time");
@@ -159,7 +159,7 @@ impl Server {
 
         let evicted = slot.evicted();
         let connection = Connection {
-            front: self.front.clone(),
+            handler: self.handler.clone(),
             tls: self.tls.clone(),
             anonymous_limiter: self.anonymous_limiter.clone(),
             slot,

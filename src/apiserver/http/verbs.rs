@@ -53,14 +53,14 @@ pub(super) fn render_options_for(target: &Target, ctx: &RequestContext) -> Resul
 /// # Errors
 ///
 /// 400, 404, 406, and store errors.
-pub(super) async fn get(front: &Arc<Handler>, target: &Target, ctx: &RequestContext) -> Result<HttpResponse, Status> {
+pub(super) async fn get(handler: &Arc<Handler>, target: &Target, ctx: &RequestContext) -> Result<HttpResponse, Status> {
     let rendering = render_options_for(target, ctx)?;
     if ctx.params.flag("export")? == Some(true) {
         return Err(Status::bad_request("the export parameter is no longer supported"));
     }
 
     let _priority = prioritize_read();
-    let store = front.api.store();
+    let store = handler.api.store();
     let view = match ctx.params.text("resourceVersion") {
         "" => store.read().await.map_err(|error| store_error(&error))?,
         "0" => store.recent().await.map_err(|error| store_error(&error))?,
@@ -74,7 +74,7 @@ pub(super) async fn get(front: &Arc<Handler>, target: &Target, ctx: &RequestCont
 
     let info = target.info();
     let stored = view.get(&target.key()).ok_or_else(|| Status::not_found(info.group, info.plural, &target.name))?;
-    let converted = front.api.converter().convert(target, vec![stored.clone()]).await?;
+    let converted = handler.api.converter().convert(target, vec![stored.clone()]).await?;
     let object = converted.first().ok_or_else(|| Status::internal("conversion returned no object"))?;
 
     match target.subresource {
@@ -125,7 +125,11 @@ pub(super) fn list_query(ctx: &RequestContext) -> Result<ListQuery, Status> {
 /// # Errors
 ///
 /// 400, 406, 410, 422, 504, and store errors.
-pub(super) async fn list(front: &Arc<Handler>, target: &Target, ctx: &RequestContext) -> Result<HttpResponse, Status> {
+pub(super) async fn list(
+    handler: &Arc<Handler>,
+    target: &Target,
+    ctx: &RequestContext,
+) -> Result<HttpResponse, Status> {
     let is_summary = summary::is_requested(target, &ctx.headers);
     let rendering = if is_summary { RenderOptions::default() } else { render_options_for(target, ctx)? };
     let filter = filter(target, ctx)?;
@@ -137,10 +141,10 @@ pub(super) async fn list(front: &Arc<Handler>, target: &Target, ctx: &RequestCon
         query.limit = 0;
     }
 
-    match read::list(front.api.store().as_ref(), target, &filter, &query).await {
+    match read::list(handler.api.store().as_ref(), target, &filter, &query).await {
         Ok(listing) if is_summary => Ok(summary::respond(target, listing, limit).await),
         Ok(mut listing) => {
-            listing.items = front.api.converter().convert_and_filter(target, &filter, listing.items).await?;
+            listing.items = handler.api.converter().convert_and_filter(target, &filter, listing.items).await?;
             Ok(list_body::list(target, listing, rendering, &ctx.headers, request_time().now).await)
         }
         Err(error) => Ok(response::error_response_with_metadata(&error.status, &error.metadata)),
@@ -153,10 +157,14 @@ pub(super) async fn list(front: &Arc<Handler>, target: &Target, ctx: &RequestCon
 /// # Errors
 ///
 /// 400, 404, 406, and store errors.
-pub(super) async fn usage(front: &Arc<Handler>, target: &Target, ctx: &RequestContext) -> Result<HttpResponse, Status> {
+pub(super) async fn usage(
+    handler: &Arc<Handler>,
+    target: &Target,
+    ctx: &RequestContext,
+) -> Result<HttpResponse, Status> {
     let rendering = render_options(ctx)?;
     let past = ctx.params.flag("past")? == Some(true);
-    let metrics = usage::usage(front, target, &filter(target, ctx)?, past).await?;
+    let metrics = usage::usage(handler, target, &filter(target, ctx)?, past).await?;
     Ok(response::negotiated(200, rendering.format, rendering.pretty, metrics.to_string().into()))
 }
 
@@ -166,7 +174,7 @@ pub(super) async fn usage(front: &Arc<Handler>, target: &Target, ctx: &RequestCo
 ///
 /// 400, 406, 422, 504, and store errors.
 pub(super) async fn watch(
-    front: &Arc<Handler>,
+    handler: &Arc<Handler>,
     target: &Target,
     ctx: &RequestContext,
     seat: Option<Seat>,
@@ -183,5 +191,5 @@ pub(super) async fn watch(
     let mut collection = target.clone();
     collection.name.clear();
     let socket = EventSocket::from_request(&ctx.headers, upgrade)?;
-    watch::watch(front, &collection, ctx, filter, rendering, seat, socket).await
+    watch::watch(handler, &collection, ctx, filter, rendering, seat, socket).await
 }

@@ -97,7 +97,7 @@ struct Watch {
 ///
 /// 400 for a malformed parameter, 504 for a revision that this master has not reached.
 pub(super) async fn watch(
-    front: &Arc<Handler>,
+    handler: &Arc<Handler>,
     target: &Target,
     ctx: &RequestContext,
     filter: Filter,
@@ -105,10 +105,10 @@ pub(super) async fn watch(
     seat: Option<Seat>,
     socket: Option<EventSocket>,
 ) -> Result<HttpResponse, Status> {
-    let api = front.api.clone();
+    let api = handler.api.clone();
     let params = &ctx.params;
     let store = api.store().clone();
-    let subscription = front.feeds.subscribe(&store, &target.resource(), filter.scope(&target.namespace));
+    let subscription = handler.feeds.subscribe(&store, &target.resource(), filter.scope(&target.namespace));
 
     let initial_events = params.flag("sendInitialEvents")?;
     let start = start(&api, params, initial_events).await?;
@@ -136,7 +136,7 @@ pub(super) async fn watch(
         caught_up: false,
         subscription,
         health: store.health(),
-        shutdown: front.shutdown.clone(),
+        shutdown: handler.shutdown.clone(),
         api,
         sender,
         sending: seat.and_then(Seat::hold_while_streaming),
@@ -144,7 +144,7 @@ pub(super) async fn watch(
         permit: shares::current(),
     };
 
-    let metrics_owner = front.clone();
+    let metrics_owner = handler.clone();
     let run = async move {
         let _watch_guard = metrics_owner.metrics.track_watch();
         watch.run(start).await;

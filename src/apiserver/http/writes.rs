@@ -30,7 +30,7 @@ pub(super) fn caller(ctx: &RequestContext) -> Caller {
 ///
 /// No response format can be negotiated. Other failures become responses, which carry the warnings.
 pub(super) async fn write(
-    front: &Arc<Handler>,
+    handler: &Arc<Handler>,
     verb: Verb,
     target: &Target,
     ctx: &RequestContext,
@@ -41,10 +41,10 @@ pub(super) async fn write(
 
     let warnings = Warnings::default();
     let result = match verb {
-        Verb::Create => create(front, target, ctx, body, rendering, &warnings).await,
-        Verb::Update | Verb::Patch => update_or_patch(front, verb, target, ctx, body, rendering, &warnings).await,
-        Verb::Delete => delete(front, target, ctx, body, rendering, &warnings).await,
-        _ => delete_collection(front, target, ctx, body, rendering, &warnings).await,
+        Verb::Create => create(handler, target, ctx, body, rendering, &warnings).await,
+        Verb::Update | Verb::Patch => update_or_patch(handler, verb, target, ctx, body, rendering, &warnings).await,
+        Verb::Delete => delete(handler, target, ctx, body, rendering, &warnings).await,
+        _ => delete_collection(handler, target, ctx, body, rendering, &warnings).await,
     };
 
     // A warning may explain an error, as when a required field is misspelled.
@@ -53,7 +53,7 @@ pub(super) async fn write(
 }
 
 async fn create(
-    front: &Arc<Handler>,
+    handler: &Arc<Handler>,
     target: &Target,
     ctx: &RequestContext,
     body: &[u8],
@@ -63,12 +63,12 @@ async fn create(
     match target.subresource {
         None => {}
         Some(Subresource::Binding) => {
-            return bind(front, &target.namespace, &target.name, ctx, body).await;
+            return bind(handler, &target.namespace, &target.name, ctx, body).await;
         }
         Some(Subresource::Eviction) => {
-            return super::eviction::evict(front, target, ctx, body, rendering, warnings).await;
+            return super::eviction::evict(handler, target, ctx, body, rendering, warnings).await;
         }
-        Some(Subresource::Token) => return create_token(front, target, ctx, body, rendering).await,
+        Some(Subresource::Token) => return create_token(handler, target, ctx, body, rendering).await,
         Some(_) => return Err(method_not_allowed()),
     }
 
@@ -78,12 +78,12 @@ async fn create(
 
     let mut options = WriteOptions { warnings: warnings.clone(), ..write_options(ctx)? };
     let json = request_body::object(&ctx.headers, body, &mut options)?;
-    let object = front.api.create(&caller(ctx), target, json, &options).await?;
-    object_response(front, 201, target, object, rendering).await
+    let object = handler.api.create(&caller(ctx), target, json, &options).await?;
+    object_response(handler, 201, target, object, rendering).await
 }
 
 async fn update_or_patch(
-    front: &Arc<Handler>,
+    handler: &Arc<Handler>,
     verb: Verb,
     target: &Target,
     ctx: &RequestContext,
@@ -117,36 +117,36 @@ async fn update_or_patch(
             name: target.name.clone(),
             path: String::new(),
         };
-        options.create_denied = front.authorize(&ctx.user, &create).err();
+        options.create_denied = handler.authorize(&ctx.user, &create).err();
     }
 
     let content_type = request_body::content_type(&ctx.headers);
     let is_cbor = content_type.ends_with("+cbor");
     let object = if verb == Verb::Update {
         let json = request_body::object(&ctx.headers, body, &mut options)?;
-        let (object, created) = front.api.replace(&caller(ctx), target, json, &options).await?;
-        return object_response(front, if created { 201 } else { 200 }, target, object, rendering).await;
+        let (object, created) = handler.api.replace(&caller(ctx), target, json, &options).await?;
+        return object_response(handler, if created { 201 } else { 200 }, target, object, rendering).await;
     } else if is_apply(ctx) {
         let json = if is_cbor { request_body::cbor(body)? } else { request_body::yaml(body, &mut options)? };
-        let (object, created) = front.api.apply(&caller(ctx), target, &json, &options).await?;
-        return object_response(front, if created { 201 } else { 200 }, target, object, rendering).await;
+        let (object, created) = handler.api.apply(&caller(ctx), target, &json, &options).await?;
+        return object_response(handler, if created { 201 } else { 200 }, target, object, rendering).await;
     } else {
         let kind = PatchKind::from_content_type(&content_type)?;
         let json = if is_cbor { request_body::cbor(body)? } else { request_body::json(body, &mut options)? };
-        front.api.patch(&caller(ctx), target, kind, &json, &options).await?
+        handler.api.patch(&caller(ctx), target, kind, &json, &options).await?
     };
 
-    object_response(front, 200, target, object, rendering).await
+    object_response(handler, 200, target, object, rendering).await
 }
 
 async fn object_response(
-    front: &Handler,
+    handler: &Handler,
     code: u16,
     target: &Target,
     object: Arc<Object>,
     rendering: RenderOptions,
 ) -> Result<HttpResponse, Status> {
-    let converted = front.api.converter().convert(target, vec![object]).await?;
+    let converted = handler.api.converter().convert(target, vec![object]).await?;
     let object = converted.first().ok_or_else(|| Status::internal("conversion returned no object"))?;
 
     if target.subresource == Some(Subresource::Scale) {
@@ -156,7 +156,7 @@ async fn object_response(
 }
 
 async fn delete(
-    front: &Arc<Handler>,
+    handler: &Arc<Handler>,
     target: &Target,
     ctx: &RequestContext,
     body: &[u8],
@@ -166,11 +166,11 @@ async fn delete(
     let options = DeleteOptions { warnings: warnings.clone(), ..delete_options(ctx, body)? };
     warn_of_orphans(target, &options);
 
-    let deleted = front.api.delete(&caller(ctx), target, &options).await?;
+    let deleted = handler.api.delete(&caller(ctx), target, &options).await?;
     if !deleted.removed || target.kind.returns_deleted() {
         // As upstream, only the deprecated way to request a cascading delete gets 202.
         let code = if !deleted.removed && options.orphan_dependents == Some(false) { 202 } else { 200 };
-        return object_response(front, code, target, deleted.object, rendering).await;
+        return object_response(handler, code, target, deleted.object, rendering).await;
     }
 
     let info = target.info();
@@ -202,7 +202,7 @@ pub(super) fn success(code: u16, rendering: RenderOptions, details: Option<Value
 }
 
 async fn delete_collection(
-    front: &Arc<Handler>,
+    handler: &Arc<Handler>,
     target: &Target,
     ctx: &RequestContext,
     body: &[u8],
@@ -219,12 +219,12 @@ async fn delete_collection(
     let options = DeleteOptions { warnings: warnings.clone(), ..delete_options(ctx, body)? };
     warn_of_orphans(target, &options);
 
-    let mut listing = match read::list(front.api.store().as_ref(), target, &filter, &query).await {
+    let mut listing = match read::list(handler.api.store().as_ref(), target, &filter, &query).await {
         Ok(listing) => listing,
         Err(error) => return Ok(response::error_response_with_metadata(&error.status, &error.metadata)),
     };
-    listing.items = front.api.converter().convert_and_filter(target, &filter, listing.items).await?;
-    delete_all(&front.api, &caller(ctx), target, &listing.items, &options).await?;
+    listing.items = handler.api.converter().convert_and_filter(target, &filter, listing.items).await?;
+    delete_all(&handler.api, &caller(ctx), target, &listing.items, &options).await?;
 
     Ok(super::list_body::list(target, listing, rendering, &ctx.headers, request_time().now).await)
 }
@@ -235,7 +235,7 @@ async fn delete_collection(
 ///
 /// Errors of [`crate::write::Api::bind`], and 400 or 422 for an invalid body.
 pub(super) async fn bind(
-    front: &Arc<Handler>,
+    handler: &Arc<Handler>,
     namespace: &str,
     name: &str,
     ctx: &RequestContext,
@@ -251,13 +251,13 @@ pub(super) async fn bind(
         return Err(Status::bad_request("the name in the binding must be the pod's"));
     }
 
-    front.api.bind(&caller(ctx), namespace, name, &Binding::from_json(&json)?, &options).await?;
+    handler.api.bind(&caller(ctx), namespace, name, &Binding::from_json(&json)?, &options).await?;
     Ok(with_warnings(success(201, rendering, None), options.warnings.take()))
 }
 
 /// Issues a service account token (`TokenRequest`).
 async fn create_token(
-    front: &Arc<Handler>,
+    handler: &Arc<Handler>,
     target: &Target,
     ctx: &RequestContext,
     body: &[u8],
@@ -265,7 +265,7 @@ async fn create_token(
 ) -> Result<HttpResponse, Status> {
     let mut options = write_options(ctx)?;
     let json = request_body::object(&ctx.headers, body, &mut options)?;
-    let response = front.api.create_token(&caller(ctx), target, json, &options).await?;
+    let response = handler.api.create_token(&caller(ctx), target, json, &options).await?;
     Ok(with_warnings(
         response::negotiated(201, rendering.format, rendering.pretty, response.to_string().into()),
         options.warnings.take(),

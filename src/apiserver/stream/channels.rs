@@ -106,13 +106,12 @@ impl ChannelProtocol {
         Some(StreamInput { input: Some(input) })
     }
 
-    /// Translates a node's message into a message for the client, if any. Also returns whether it is the last.
-    pub(super) fn output(self, message: StreamOutput) -> (Option<Message>, bool) {
-        match message.output {
-            Some(Output::Stdout(data)) => (Some(self.message(STDOUT, &data)), false),
-            Some(Output::Stderr(data)) => (Some(self.message(STDERR, &data)), false),
-            Some(Output::ExitCode(code)) => (self.exit_message(code), true),
-            None => (None, false),
+    /// Translates a node's message into a message for the client, if any.
+    pub(super) fn output(self, message: StreamOutput) -> Option<Message> {
+        match message.output? {
+            Output::Stdout(data) => Some(self.message(STDOUT, &data)),
+            Output::Stderr(data) => Some(self.message(STDERR, &data)),
+            Output::ExitCode(code) => self.exit_message(code),
         }
     }
 
@@ -161,14 +160,13 @@ mod tests {
             ChannelProtocol::from_subprotocol(protocol).output(StreamOutput { output: Some(Output::ExitCode(code)) })
         };
 
-        let (Some(message), true) = ended("v4.channel.k8s.io", 3) else { panic!("no exit message") };
-        let message = message.into_data();
+        let message = ended("v4.channel.k8s.io", 3).unwrap().into_data();
         let status: Value = serde_json::from_slice(&message[1..]).unwrap();
         assert_eq!((message[0], &status["details"]["causes"][0]["message"]), (STATUS, &json!("3")));
 
         let message = "command terminated with non-zero exit code: exit status 3";
-        assert_eq!(ended("channel.k8s.io", 3), (Some(Message::Binary(format!("\x03{message}").into())), true));
-        assert_eq!(ended("channel.k8s.io", 0), (None, true));
+        assert_eq!(ended("channel.k8s.io", 3), Some(Message::Binary(format!("\x03{message}").into())));
+        assert_eq!(ended("channel.k8s.io", 0), None);
 
         let message = ChannelProtocol::from_subprotocol("v4.base64.channel.k8s.io").message(STDOUT, b"hi");
         assert_eq!(message, Message::Text("1aGk=".into()));

@@ -15,6 +15,7 @@ use futures::{SinkExt as _, StreamExt as _};
 use hyper::upgrade::OnUpgrade;
 use raftsman_apimachinery::status::Status;
 use raftsman_proto::v1::stream_input::Input;
+use raftsman_proto::v1::stream_output::Output;
 use raftsman_proto::v1::{StreamInput, StreamOutput, StreamStart};
 use raftsman_registry::kind::Subresource;
 use serde_json::json;
@@ -34,17 +35,17 @@ const PING_INTERVAL: Duration = Duration::from_secs(30);
 ///
 /// 400 for a missing upgrade or an invalid container, 404, and errors from the node.
 pub(crate) async fn connect(
-    front: &Arc<Handler>,
+    handler: &Arc<Handler>,
     target: &Target,
     ctx: &RequestContext,
     upgrade: Option<OnUpgrade>,
 ) -> Result<HttpResponse, Status> {
     if target.subresource == Some(Subresource::PortForward) {
-        return super::portforward::forward(front, target, ctx, upgrade).await;
+        return super::portforward::forward(handler, target, ctx, upgrade).await;
     }
 
     // Report errors in the request itself before errors in its transport.
-    let location = location::find(&front.api, target, &ctx.params)
+    let location = location::find(&handler.api, target, &ctx.params)
         .await?
         .ok_or_else(|| Status::bad_request(format!("pod {} does not have a host assigned", target.name)))?;
     let start = start_message(target, ctx, &location)?;
@@ -56,12 +57,12 @@ pub(crate) async fn connect(
         "stdin": start.stdin, "stdout": start.stdout, "stderr": start.stderr, "tty": start.tty,
         "container": start.container, "command": start.command,
     });
-    front.api.admit_connect(&caller, target, &options).await?;
+    handler.api.admit_connect(&caller, target, &options).await?;
 
     if is_spdy_upgrade(&ctx.headers) {
         let attached = target.subresource == Some(Subresource::Attach);
-        let (to_node, outputs) = open_node_stream(front, &location, start.clone(), attached).await?;
-        let shutdown = front.shutdown.clone();
+        let (to_node, outputs) = open_node_stream(handler, &location, start.clone(), attached).await?;
+        let shutdown = handler.shutdown.clone();
         return upgrade_to_spdy(&ctx.headers, upgrade, exec_spdy::PROTOCOLS, move |protocol, io| {
             SpdySession::new(protocol, &start, attached).serve(spdy::open(io), to_node, outputs, shutdown)
         });
@@ -76,8 +77,8 @@ pub(crate) async fn connect(
     };
 
     let attached = target.subresource == Some(Subresource::Attach);
-    let (to_node, outputs) = open_node_stream(front, &location, start, attached).await?;
-    let shutdown = front.shutdown.clone();
+    let (to_node, outputs) = open_node_stream(handler, &location, start, attached).await?;
+    let shutdown = handler.shutdown.clone();
 
     Ok(handshake.accept(move |mut socket| async move {
         // An empty message tells the client that the session is ready. Ignore failure: a client that has already left
@@ -88,7 +89,7 @@ pub(crate) async fn connect(
 }
 
 async fn open_node_stream(
-    front: &Handler,
+    handler: &Handler,
     location: &ContainerLocation,
     start: StreamStart,
     attached: bool,
@@ -97,7 +98,7 @@ async fn open_node_stream(
     // Cannot fail: the channel is still empty.
     let _ = to_node.try_send(StreamInput { input: Some(Input::Start(start)) });
 
-    let mut agent = front.nodes.agent(&location.address).map_err(|error| Status::internal(error.to_string()))?;
+    let mut agent = handler.nodes.agent(&location.address).map_err(|error| Status::internal(error.to_string()))?;
     let inputs = ReceiverStream::new(inputs);
     let outputs = if attached { agent.attach(inputs).await } else { agent.exec(inputs).await };
     Ok((to_node, outputs.map_err(|status| location.node_error(&status))?.into_inner()))
@@ -167,7 +168,10 @@ async fn relay(
                 tokio::select! {
                     output = outputs.message() => {
                         let (message, last) = match output {
-                            Ok(Some(output)) => protocol.output(output),
+                            Ok(Some(output)) => {
+                                let has_exited = matches!(output.output, Some(Output::ExitCode(_)));
+                                (protocol.output(output), has_exited)
+                            }
                             // An attached client has seen all output; the container's exit code is in the pod's status.
                             Ok(None) if attached => (protocol.exit_message(0), true),
                             Ok(None) => (protocol.error_message("the node ended the stream without an exit code"), true),

@@ -19,7 +19,7 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(40);
 ///
 /// 404 for a missing or unscheduled pod, and errors from the node.
 pub(crate) async fn fault(
-    front: &Handler,
+    handler: &Handler,
     target: &Target,
     ctx: &RequestContext,
     body: Bytes,
@@ -28,8 +28,8 @@ pub(crate) async fn fault(
         return Err(Status::bad_request("pods/fault does not support dryRun"));
     }
 
-    let location = locate(front, target).await?;
-    let mut agent = front.nodes.agent(&location.address).map_err(|error| Status::internal(error.to_string()))?;
+    let location = locate(handler, target).await?;
+    let mut agent = handler.nodes.agent(&location.address).map_err(|error| Status::internal(error.to_string()))?;
 
     let call = agent.fault(PodFaultRequest { pod: Some(location.pod.clone()), json: body });
     let error = match tokio::time::timeout(NODE_TIMEOUT, call).await {
@@ -47,8 +47,8 @@ pub(crate) async fn fault(
     })
 }
 
-async fn locate(front: &Handler, target: &Target) -> Result<ContainerLocation, Status> {
-    let location::StoredPod { view, object, pod } = location::get_pod(&front.api, target).await?;
+async fn locate(handler: &Handler, target: &Target) -> Result<ContainerLocation, Status> {
+    let location::StoredPod { view, object, pod } = location::get_pod(&handler.api, target).await?;
     let node = pod.text("spec.nodeName");
     if node.is_empty() {
         return Err(Status::new(404, "NotFound", format!("pod {} does not have a host assigned", target.name)));
@@ -60,7 +60,7 @@ async fn locate(front: &Handler, target: &Target) -> Result<ContainerLocation, S
             name: target.name.clone(),
             uid: object.meta.uid.to_string(),
         },
-        address: location::address(&view, node, front.api.config().node_port)?,
+        address: location::address(&view, node, handler.api.config().node_port)?,
         container: String::new(),
         waiting_reason: String::new(),
     })

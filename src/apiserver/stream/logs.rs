@@ -23,12 +23,12 @@ use tokio_tungstenite::tungstenite::Message;
 ///
 /// 400, 404, 422, and errors from the node.
 pub(crate) async fn logs(
-    front: &Arc<Handler>,
+    handler: &Arc<Handler>,
     target: &Target,
     ctx: &RequestContext,
     upgrade: Option<OnUpgrade>,
 ) -> Result<HttpResponse, Status> {
-    let Some(location) = location::find(&front.api, target, &ctx.params).await? else {
+    let Some(location) = location::find(&handler.api, target, &ctx.params).await? else {
         // An unscheduled pod has an empty log.
         return Ok(response::bytes(200, "text/plain", Bytes::new()));
     };
@@ -38,13 +38,13 @@ pub(crate) async fn logs(
         .then(|| websocket::handshake(&ctx.headers, upgrade, websocket::SEND_ONLY_PROTOCOLS))
         .transpose()?;
 
-    let mut agent = front.nodes.agent(&location.address).map_err(|error| Status::internal(error.to_string()))?;
+    let mut agent = handler.nodes.agent(&location.address).map_err(|error| Status::internal(error.to_string()))?;
     let previous = request.previous;
     let follow = request.follow;
     let chunks = agent.logs(request).await.map_err(|status| log_error(&location, previous, &status))?.into_inner();
 
-    let shutdown = front.shutdown.clone();
-    let after_log = front.shutdown.clone();
+    let shutdown = handler.shutdown.clone();
+    let after_log = handler.shutdown.clone();
     // The status line has been sent: only an aborted response tells the client that the log is incomplete.
     let bytes = chunks.map(|chunk| chunk.map(|chunk| chunk.data).map_err(|_| BodyAborted));
     let truncated = futures::stream::once(async move { !follow && after_log.is_cancelled() })

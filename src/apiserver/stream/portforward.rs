@@ -32,12 +32,12 @@ const CHUNK_SIZE: usize = 32 * 1024;
 ///
 /// 404 if the pod does not exist; 400 if it is not running or the request is not an upgrade.
 pub(super) async fn forward(
-    front: &Arc<Handler>,
+    handler: &Arc<Handler>,
     target: &Target,
     ctx: &RequestContext,
     upgrade: Option<OnUpgrade>,
 ) -> Result<HttpResponse, Status> {
-    let pod = location::get_pod(&front.api, target).await?.pod;
+    let pod = location::get_pod(&handler.api, target).await?.pod;
     if raftsman_apimachinery::value::At::text(&pod, "status.phase") != "Running" {
         let phase = raftsman_apimachinery::value::At::text(&pod, "status.phase");
         return Err(Status::bad_request(format!(
@@ -47,10 +47,10 @@ pub(super) async fn forward(
 
     let caller = Caller::client(ctx.user.clone(), ctx.default_field_manager());
     let options = json!({ "kind": "PodPortForwardOptions", "apiVersion": "v1" });
-    front.api.admit_connect(&caller, target, &options).await?;
+    handler.api.admit_connect(&caller, target, &options).await?;
 
     let forwarder =
-        Arc::new(Forwarder { front: front.clone(), namespace: target.namespace.clone(), pod: target.name.clone() });
+        Arc::new(Forwarder { handler: handler.clone(), namespace: target.namespace.clone(), pod: target.name.clone() });
     if is_websocket_upgrade(&ctx.headers) {
         let [plain, base64, none] = portforward_websocket::PROTOCOLS;
         let handshake = handshake(&ctx.headers, upgrade, &[TUNNEL_PROTOCOL, plain, base64, none])?;
@@ -88,7 +88,7 @@ impl ClientSink for StreamWriter {
 
 /// Connects a client to the ports of one pod.
 pub(super) struct Forwarder {
-    front: Arc<Handler>,
+    handler: Arc<Handler>,
     namespace: String,
     pod: String,
 }
@@ -97,7 +97,7 @@ impl Forwarder {
     /// Serves one client's streams: a data stream and an error stream per connection.
     async fn serve(self: Arc<Self>, mut streams: mpsc::Receiver<SpdyStream>) {
         let mut errors: HashMap<String, (StreamWriter, Option<Reservation>)> = HashMap::new();
-        let shutdown = self.front.shutdown.clone();
+        let shutdown = self.handler.shutdown.clone();
         while let Some(stream) = tokio::select! { stream = streams.recv() => stream, () = shutdown.cancelled() => None }
         {
             let reservation = match shares::reserve(STREAM_BYTES) {
@@ -139,7 +139,7 @@ impl Forwarder {
     }
 
     pub(super) async fn wait_for_shutdown(&self) {
-        self.front.shutdown.cancelled().await;
+        self.handler.shutdown.cancelled().await;
     }
 
     /// Formats the error that the client receives for a failed connection.
@@ -158,12 +158,12 @@ impl Forwarder {
         output: &impl ClientSink,
         port: &str,
     ) -> Result<(), Status> {
-        let view = self.front.api.store().read().await.map_err(|error| store_error(&error))?;
+        let view = self.handler.api.store().read().await.map_err(|error| store_error(&error))?;
         let pod_port = format!("{}:{port}", self.pod);
         let reference = dialer::TargetRef { plural: "pods", namespace: &self.namespace, name: &pod_port };
-        let target = dialer::DialTarget::resolve(&view, self.front.api.config().node_port, &reference)?;
+        let target = dialer::DialTarget::resolve(&view, self.handler.api.config().node_port, &reference)?;
         let target = dialer::DialTarget { pod_ip_only: false, ..target };
-        let (mut from_pod, mut to_pod) = tokio::io::split(dialer::dial(&self.front.nodes, &target).await?);
+        let (mut from_pod, mut to_pod) = tokio::io::split(dialer::dial(&self.handler.nodes, &target).await?);
 
         let sending = async {
             while let Some(data) = input.recv().await {

@@ -28,8 +28,8 @@ pub(crate) const VERSION: &str = "v1beta1";
 /// # Errors
 ///
 /// 404 if the object or its metrics do not exist, and store errors.
-pub(crate) async fn usage(front: &Handler, target: &Target, filter: &Filter, past: bool) -> Result<Value, Status> {
-    let view = front.api.store().read().await.map_err(|error| store_error(&error))?;
+pub(crate) async fn usage(handler: &Handler, target: &Target, filter: &Filter, past: bool) -> Result<Value, Status> {
+    let view = handler.api.store().read().await.map_err(|error| store_error(&error))?;
     let info = target.info();
     if !target.name.is_empty() && view.get(&target.key()).is_none() {
         return Err(Status::not_found(info.group, info.plural, &target.name));
@@ -40,13 +40,13 @@ pub(crate) async fn usage(front: &Handler, target: &Target, filter: &Filter, pas
     let selected: Vec<Arc<Object>> = selected.cloned().collect();
 
     let node_names: BTreeSet<&str> = selected.iter().filter_map(|object| node_name(object)).collect();
-    let port = front.api.config().node_port;
+    let port = handler.api.config().node_port;
     // A node without an address has not reported its status yet.
     let addresses = node_names.into_iter().filter_map(|host| Some((host, node_address(&view, host, port).ok()?)));
     // A node keeps its own history under the empty key, since only the masters track its UID.
     let uid = selected.first().map(|item| if info.plural == "nodes" { "" } else { &*item.meta.uid });
     let past_of = uid.filter(|_| past && !target.name.is_empty());
-    let stats = scrape::scrape_stats(&front.nodes, addresses.collect(), past_of).await;
+    let stats = scrape::scrape_stats(&handler.nodes, addresses.collect(), past_of).await;
 
     let mut measured =
         selected.iter().filter_map(|object| metrics::object_metrics(object, stats.get(node_name(object)?)?));

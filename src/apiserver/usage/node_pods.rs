@@ -10,8 +10,8 @@ use raftsman_state::{Key, Resource};
 ///
 /// # Errors
 /// 404 without such a node.
-pub(crate) async fn node_pods(front: &Handler, node: &str) -> Result<Vec<u8>, Status> {
-    let view = front.api.store().read().await.map_err(|error| store_error(&error))?;
+pub(crate) async fn node_pods(handler: &Handler, node: &str) -> Result<Vec<u8>, Status> {
+    let view = handler.api.store().read().await.map_err(|error| store_error(&error))?;
     if view.get(&Key::new(&Resource::from("nodes"), "", node)).is_none() {
         return Err(Status::not_found("", "nodes", node));
     }

@@ -95,36 +95,54 @@ impl Controller for PlacementController {
                     ..Assignment::default()
                 },
             };
-            let share = assignment.share;
-            let desired = template
-                .as_ref()
-                .map_or(Ok(None), |template| template.work(view, member, &assignment, existing.as_ref()));
+            let copy = MemberCopy { key, work_name: &name, member, existing: existing.as_ref(), assignment };
 
-            let action = match (existing, desired) {
-                (Some(old), _) if old.work.spec.withdrawn && old.work.state() == Some(State::Removed) => {
-                    Some(Action::delete_if_unchanged(old.object))
-                }
-                (Some(old), _) if old.is_deletion_pending() => old.withdraw(now),
-                (_, Ok(Some(spec))) => write(work_key(&member.name, &name), existing.as_ref(), spec, now),
-                (Some(old), _) if old.origin == Origin::Orphaned => {
-                    Some(Action::merge(old.object, json!({ "spec": { "scope": "" } })))
-                }
-                // An object that merely lost its policy or its namespace stays as it is.
-                (Some(old), Ok(None)) if old.is_unwanted(view, share) => {
-                    let usages = old.work.spec.required_by.iter().map(|name| usage(view, member, key, name));
-                    let usage = usages.max().unwrap_or(Usage::None);
-                    if usage == Usage::Rollout && member.healthy {
-                        plan.requeue(ROLLOUT_CHECK_INTERVAL);
-                    }
-                    if usage == Usage::None { old.withdraw(now) } else { None }
-                }
-                // The policy's status reports a failed override, and the member keeps its last good manifest.
-                _ => None,
-            };
-            plan.chain(action.into_iter().collect());
+            copy.plan(view, template.as_ref(), now, &mut plan);
         }
 
         plan
+    }
+}
+
+/// One member's copy of the template `key`.
+struct MemberCopy<'a> {
+    key: &'a Key,
+    work_name: &'a str,
+    member: &'a Member,
+    existing: Option<&'a StoredWork<'a>>,
+    assignment: Assignment,
+}
+
+impl MemberCopy<'_> {
+    /// Adds the action that writes, withdraws or deletes the member's Work, if one is due.
+    fn plan(&self, view: &View, template: Option<&Template>, now: &Now, plan: &mut Plan) {
+        let Self { key, member, existing, .. } = *self;
+        let desired = template.map_or(Ok(None), |template| template.work(view, member, &self.assignment, existing));
+
+        let action = match (existing, desired) {
+            (Some(old), _) if old.work.spec.withdrawn && old.work.state() == Some(State::Removed) => {
+                Some(Action::delete_if_unchanged(old.object))
+            }
+            (Some(old), _) if old.is_deletion_pending() => old.withdraw(now),
+            (_, Ok(Some(spec))) => write(work_key(&member.name, self.work_name), existing, spec, now),
+            (Some(old), _) if old.origin == Origin::Orphaned => {
+                Some(Action::merge(old.object, json!({ "spec": { "scope": "" } })))
+            }
+            // An object that merely lost its policy or its namespace stays as it is.
+            (Some(old), Ok(None)) if old.is_unwanted(view, self.assignment.share) => {
+                let usages = old.work.spec.required_by.iter().map(|name| usage(view, member, key, name));
+                let usage = usages.max().unwrap_or(Usage::None);
+                if usage == Usage::Rollout && member.healthy {
+                    plan.requeue(ROLLOUT_CHECK_INTERVAL);
+                }
+
+                if usage == Usage::None { old.withdraw(now) } else { None }
+            }
+            // The policy's status reports a failed override, and the member keeps its last good manifest.
+            _ => None,
+        };
+
+        plan.chain(action.into_iter().collect());
     }
 }
 

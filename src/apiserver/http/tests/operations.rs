@@ -78,9 +78,9 @@ async fn operations_are_for_admins_unless_they_are_open() {
     assert_eq!(c.send("GET", "/raftsman/v1/missing", &[], "").await.code, 404);
 
     let post = |path: &str, authn: AuthnResult| {
-        let front = c.handler.clone();
+        let handler = c.handler.clone();
         let req = request("POST", path, &[("authorization", "Bearer t.s")], "");
-        async move { front.handle(req, authn).await }
+        async move { handler.handle(req, authn).await }
     };
 
     assert_eq!(post("/raftsman/v1/members", Ok(UserInfo::new("jane", []))).await.status(), 403);

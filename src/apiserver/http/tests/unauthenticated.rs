@@ -31,8 +31,8 @@ fn admin() -> AuthnResult {
 fn stalled_request(c: &Client, path: &str, authn: AuthnResult) -> impl Future<Output = HttpResponse> + use<> {
     let body = StreamBody::new(futures::stream::pending::<Result<Frame<Bytes>, Infallible>>());
     let request = Request::builder().method("POST").uri(path).body(body).unwrap();
-    let front = c.handler.clone();
-    async move { front.handle(request, authn).await }
+    let handler = c.handler.clone();
+    async move { handler.handle(request, authn).await }
 }
 
 async fn post(c: &Client, path: &str, authn: AuthnResult, length: usize) -> u16 {

@@ -139,9 +139,9 @@ async fn restarted_master_serves_no_reads_before_catching_up() {
     let paths = ["?resourceVersion=0", "/a?resourceVersion=0", "?watch=1&resourceVersion=0"];
 
     let get = |query: &str| {
-        let front = c.handler.clone();
+        let handler = c.handler.clone();
         let path = format!("{path}{query}");
-        async move { front.handle(request("GET", &path, &[], ""), Ok(UserInfo::new("admin", [MASTERS.to_owned()]))).await }
+        async move { handler.handle(request("GET", &path, &[], ""), Ok(UserInfo::new("admin", [MASTERS.to_owned()]))).await }
     };
 
     c.store.block_reads(true);

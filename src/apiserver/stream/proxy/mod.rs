@@ -58,13 +58,13 @@ pub(crate) struct Proxied<'a> {
 /// # Errors
 ///
 /// Admission errors, and 404.
-async fn admit_proxy(front: &Handler, proxied: &Proxied<'_>, ctx: &RequestContext) -> Result<(), Status> {
+async fn admit_proxy(handler: &Handler, proxied: &Proxied<'_>, ctx: &RequestContext) -> Result<(), Status> {
     let TargetRef { plural, namespace, .. } = proxied.reference;
     let target = Target::named("", "v1", plural, namespace, proxied.reference.object_name()?)
         .ok_or_else(|| Status::internal(format!("{plural} are not served")))?;
     let options = json!({ "kind": target.info().proxy_options(), "apiVersion": "v1", "path": proxied.rest });
     let caller = Caller::client(ctx.user.clone(), ctx.default_field_manager());
-    front.api.admit_connect(&caller, &target.with_subresource(Subresource::Proxy), &options).await
+    handler.api.admit_connect(&caller, &target.with_subresource(Subresource::Proxy), &options).await
 }
 
 /// Forwards a request and returns the response.
@@ -73,7 +73,7 @@ async fn admit_proxy(front: &Handler, proxied: &Proxied<'_>, ctx: &RequestContex
 ///
 /// 400 for an invalid name, 404 for a missing object, 503 if there is no endpoint or it is unreachable.
 pub(crate) async fn proxy<B>(
-    front: &Arc<Handler>,
+    handler: &Arc<Handler>,
     proxied: &Proxied<'_>,
     ctx: &RequestContext,
     uri: &Uri,
@@ -90,10 +90,11 @@ where
         return redirect(&format!("{}/{query}", uri.path()));
     }
 
-    admit_proxy(front, proxied, ctx).await?;
+    admit_proxy(handler, proxied, ctx).await?;
 
-    let target = DialTarget::resolve_pod(&front.api.store().view(), front.api.config().node_port, &proxied.reference)?;
-    let io = dial(&front.nodes, &target).await?;
+    let target =
+        DialTarget::resolve_pod(&handler.api.store().view(), handler.api.config().node_port, &proxied.reference)?;
+    let io = dial(&handler.nodes, &target).await?;
     let unreachable =
         |error: &dyn Error| Status::unavailable(format!("error trying to reach {}: {error}", target.describe()));
     let io: Box<dyn Io> = if target.https {

@@ -35,7 +35,7 @@ const PAGE_POLICY: &str = "default-src 'none'; sandbox";
 /// 400 for a port that is not the kubelet's, 403 for logs without `nodes/log`, 404 for a missing node, 405 for a write,
 /// 501 for an agent without the kubelet API, 503 if it is unreachable.
 pub(crate) async fn node_proxy(
-    front: &Handler,
+    handler: &Handler,
     proxied: &Proxied<'_>,
     ctx: &RequestContext,
     uri: &Uri,
@@ -47,31 +47,31 @@ pub(crate) async fn node_proxy(
     // `named` is `NAME/proxy/REST`. Unlike `proxied.rest`, it is not percent-decoded.
     let rest = format!("/{}", named.splitn(3, '/').nth(2).unwrap_or_default());
 
-    admit_proxy(front, proxied, ctx).await?;
+    admit_proxy(handler, proxied, ctx).await?;
     if !matches!(ctx.method, Method::GET | Method::HEAD) {
         return Err(Status::new(405, "MethodNotAllowed", "the node proxy supports only GET and HEAD"));
     }
 
     let name = proxied.reference.object_name()?;
     if matches!(proxied.rest, "/pods" | "/pods/") {
-        return Ok(document("application/json", usage::node_pods(front, name).await?));
+        return Ok(document("application/json", usage::node_pods(handler, name).await?));
     }
     if rest.starts_with("/logs") {
-        authorize_logs(front, ctx, name)?;
+        authorize_logs(handler, ctx, name)?;
     }
 
-    let node = find_node(front, name).await?;
+    let node = find_node(handler, name).await?;
     check_port(proxied.reference.name, &node)?;
 
     let unreachable = |error: String| Status::unavailable(format!("node {name} ({node}) cannot be reached: {error}"));
-    let connection = front.nodes.connect_kubelet_api(&node).await.map_err(|error| unreachable(error.to_string()))?;
+    let connection = handler.nodes.connect_kubelet_api(&node).await.map_err(|error| unreachable(error.to_string()))?;
     let Some(connection) = connection else {
         if proxied.rest != "/metrics" {
             let message = format!("the version of node {name} serves only /metrics and /pods; upgrade it");
             return Err(Status::new(501, "NotImplemented", message));
         }
         let metrics =
-            usage::scrape_metrics(&front.nodes, &node).await.map_err(|error| unreachable(error.to_string()))?;
+            usage::scrape_metrics(&handler.nodes, &node).await.map_err(|error| unreachable(error.to_string()))?;
         return Ok(document("text/plain; version=0.0.4; charset=utf-8", metrics.into_bytes()));
     };
 
@@ -87,10 +87,10 @@ pub(crate) async fn node_proxy(
 }
 
 /// Monitoring roles have `nodes/proxy` for metrics. It must not give them every container's log and the audit log.
-fn authorize_logs(front: &Handler, ctx: &RequestContext, node: &str) -> Result<(), Status> {
+fn authorize_logs(handler: &Handler, ctx: &RequestContext, node: &str) -> Result<(), Status> {
     let [verb, resource, name] = ["get", "nodes/log", node].map(str::to_owned);
     let attributes = Attributes { verb, resource, name, ..Attributes::default() };
-    front.api.access().authorize(&front.api.store().view(), &ctx.user, &attributes)
+    handler.api.access().authorize(&handler.api.store().view(), &ctx.user, &attributes)
 }
 
 /// Nodes are not trusted, so their headers are dropped. A client would follow a redirect with its credentials.
@@ -118,12 +118,12 @@ fn relay(response: Response<Incoming>, node: &str, uri: &Uri) -> Result<HttpResp
     Ok(response)
 }
 
-async fn find_node(front: &Handler, name: &str) -> Result<NodeAddress, Status> {
-    let view = front.api.store().read().await.map_err(|error| store_error(&error))?;
+async fn find_node(handler: &Handler, name: &str) -> Result<NodeAddress, Status> {
+    let view = handler.api.store().read().await.map_err(|error| store_error(&error))?;
     if view.get(&Key::new(&Resource::from("nodes"), "", name)).is_none() {
         return Err(Status::not_found("", "nodes", name));
     }
-    node_address(&view, name, front.api.config().node_port)
+    node_address(&view, name, handler.api.config().node_port)
 }
 
 /// `reference` is `[SCHEME:]NAME[:PORT]`, where a scheme requires the second colon.
