@@ -48,8 +48,8 @@ fn count_elections(record: &RunRecord) -> Result<String, String> {
             return Err(format!("{}, {:.1} s: {elections} elections", stall.description, stall.started.as_secs_f64()));
         }
 
-        stalls = stalls + 1;
-        total = total + elections;
+        stalls += 1;
+        total += elections;
     }
 
     Ok(if stalls == 0 { NOT_EXERCISED.to_owned() } else { format!("{stalls} stalls, {total} elections") })

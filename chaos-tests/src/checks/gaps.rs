@@ -100,7 +100,7 @@ impl Check for SlowLeader {
                 return Err(format!("{}: no write for {gap:.1} s from {from:.1} s on", span.description));
             }
 
-            count = count + 1;
+            count += 1;
             worst = worst.max(gap);
         }
 

@@ -74,8 +74,8 @@ impl Check for KeepAliveLoss {
                 ));
             }
 
-            count = count + 1;
-            lost = lost + failed.len();
+            count += 1;
+            lost += failed.len();
         }
 
         Ok(if count == 0 { NOT_EXERCISED.to_owned() } else { format!("{count} times, {lost} requests lost in total") })

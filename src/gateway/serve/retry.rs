@@ -59,7 +59,7 @@ impl Attempts {
                 continue;
             }
 
-            self.round = self.round + 1;
+            self.round += 1;
             self.round_attempts = 0;
             self.failed.clear();
             Box::pin(tokio::time::sleep(ROUND_DELAY)).await;

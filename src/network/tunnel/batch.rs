@@ -58,8 +58,8 @@ impl Batch {
         if self.count == 0 {
             self.segment_len = length;
         }
-        self.end = self.end + length;
-        self.count = self.count + 1;
+        self.end += length;
+        self.count += 1;
 
         if length < self.segment_len {
             self.send(udp);

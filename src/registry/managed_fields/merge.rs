@@ -88,8 +88,8 @@ fn interleave(positions: &[Option<usize>], shared: &[Option<Value>]) -> Vec<Side
             Some(Some(item)) if config < count && item == config => {
                 out.push(Side::Config);
                 shared_indices.next();
-                live = live + 1;
-                config = config + 1;
+                live += 1;
+                config += 1;
                 continue;
             }
             // A shared item, but another shared item precedes it in the configuration.

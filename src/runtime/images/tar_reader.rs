@@ -187,7 +187,7 @@ impl<R: Read> TarReader<R> {
             file.seek(SeekFrom::Start(offset))?;
             self.copy(length, file)?;
             end = offset.saturating_add(length);
-            left = left - length;
+            left -= length;
         }
 
         file.set_len(*size)

@@ -361,7 +361,7 @@ mod tests {
             let forgotten: usize = before.iter().zip(&after).map(|(before, after)| before - after).sum();
             assert!(forgotten <= COMPACT_STEP, "{forgotten} at once");
             before = after;
-            steps = steps + 1;
+            steps += 1;
         }
 
         assert_eq!((before, steps), ([20; 4], 4));

@@ -134,7 +134,8 @@ async fn webhook_denies_and_failure_policy_applies() {
     let lost = f.create("lost").await.0.unwrap_err();
     assert_eq!(
         lost.message,
-        "Internal error occurred: failed calling webhook \"maps.example.com\": failed to call webhook: connection refused"
+        "Internal error occurred: failed calling webhook \"maps.example.com\": failed to call webhook: \
+         Post \"https://hook.default.svc:443/look\": connection refused"
     );
 
     let f = Fixture::new("ValidatingWebhookConfiguration", "validatingwebhookconfigurations", "/look", "Ignore").await;

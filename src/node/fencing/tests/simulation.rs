@@ -488,7 +488,7 @@ impl Simulation {
             Event::Silence { witness, check, silent_for } => self.silence(witness, check, silent_for),
             Event::Delete { term, revision } => {
                 if self.leading(term).is_some() && revision == self.pod_revision {
-                    self.pod = self.pod + 1;
+                    self.pod += 1;
                     self.pod_revision = revision + 1;
                     self.written_grant = 0;
                     self.last_reassigned = self.now;
