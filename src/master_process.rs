@@ -11,6 +11,7 @@ use anyhow::Context;
 use nix::sys::prctl;
 use nix::sys::signal::Signal;
 use raftsman_node::MasterExit;
+use raftsman_util::error::error_chain;
 use std::io::{self, Write as _};
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::net::UnixStream;
@@ -83,7 +84,7 @@ pub async fn supervise(
         }
 
         tracing::error!(
-            error = format!("{error:#}"),
+            error = error_chain(error.as_ref()),
             ?delay,
             "the master failed; restarting it while the node runs on"
         );
@@ -183,7 +184,7 @@ impl AgentLink {
     }
 
     pub fn report_failed(&self, error: &anyhow::Error) {
-        self.send(&format!("{error:#}").replace('\n', " "));
+        self.send(&error_chain(error.as_ref()).replace('\n', " "));
     }
 
     fn send(&self, line: &str) {

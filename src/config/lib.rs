@@ -1,6 +1,7 @@
 //! The host configuration file (`raftsman serve --config FILE`), the cluster file, and the settings that they share.
 
 mod audit;
+pub mod audit_policy;
 mod authentication;
 mod backend;
 mod backup;
@@ -37,13 +38,13 @@ pub use cloud::{AwsConfig, CloudConfig};
 pub use cluster::{
     ClusterFile, ClusterFileError, GatewayClasses, HostEntry, HostFile, HostSshConfig, ProxyConfig, SshConfig,
 };
-pub use dns::{DNS_CONFIG_KEY, DNS_CONFIG_MAP, DnsCacheConfig, DnsConfig, NameServer};
+pub use dns::{DNS_CONFIG_KEY, DNS_CONFIG_MAP, DnsCacheConfig, DnsConfig, DnsConfigError, NameServer};
 pub use encryption::EncryptionConfig;
 pub use families::PerFamily;
 pub use file::{ConfigFileError, DEFAULT_CONFIG, read_config_file};
 pub use host::{CERTIFICATE_EXPIRY_ANNOTATION, HostConfig, MasterAddress, Pki, Ports, Role};
 pub use join::{CaResponse, JoinRequest, JoinResponse};
-pub use kubelet::{EVICTION_SIGNALS, ImageGcPolicy, KubeletConfig, Threshold};
+pub use kubelet::{EVICTION_SIGNALS, ImageGcPolicy, KubeletConfig, ShutdownGracePeriods, Threshold};
 pub use lease_page::lease_page_path;
 pub use load_balancer::{AddressPool, AddressRange, LoadBalancerConfig};
 pub use log_sinks::{LogSink, LogSinkKind, LogSourceKind};

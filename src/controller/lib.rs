@@ -4,6 +4,7 @@
 //! on the leader. This crate does no I/O: the runner works through [`Executor`], [`ViewSource`] and [`Clock`].
 
 mod action;
+mod condition_status;
 mod controller;
 mod dispatcher;
 pub mod events;
@@ -27,20 +28,23 @@ pub mod subject;
 pub mod templates;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+mod type_meta;
 pub mod volume_matching;
 mod worker;
 
 pub use action::{Action, EventSpec, EventType, ObjectRef};
+pub use condition_status::ConditionStatus;
 pub use controller::Controller;
 pub use events::{EventCorrelator, EventRecorder, EventSource, record as record_event};
 pub use executor::{Clock, ExecuteError, Executor, SystemClock, ViewSource};
 pub use metrics::work_queue_metrics;
 pub use ownership::controller_of;
-pub use patch::{between as patch_between, diff as patch_difference, status as patch_status};
+pub use patch::diff as patch_difference;
 pub use plan::{Failure, Now, Plan};
 pub use pod_summary::PodSummary;
 pub use raftsman_api::propagation::Propagation;
 pub use runner::{Limits, Runner};
+pub use type_meta::TypeMeta;
 
 /// A work queue item, usually the key of the object to reconcile.
 pub type WorkKey = raftsman_state::Key;

@@ -5,6 +5,7 @@ use crate::objects::NAMESPACES;
 use jiff::Timestamp;
 use raftsman_state::Key;
 use raftsman_state::View;
+use raftsman_util::splitmix::{GAMMA, SplitMix64};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,8 +44,12 @@ impl Now {
     /// How long to defer a status update whose counts change with every pod. Zero means now, as always once they have
     /// `converged`.
     pub fn status_delay(&self, converged: bool) -> Duration {
-        let ago = self.since_last_write.filter(|_| !converged);
-        ago.map_or(Duration::ZERO, |ago| STATUS_UPDATE_INTERVAL.saturating_sub(ago))
+        if converged { Duration::ZERO } else { self.until_next_status_update() }
+    }
+
+    /// The rest of [`STATUS_UPDATE_INTERVAL`] since the last write.
+    pub fn until_next_status_update(&self) -> Duration {
+        self.since_last_write.map_or(Duration::ZERO, |ago| STATUS_UPDATE_INTERVAL.saturating_sub(ago))
     }
 
     /// Time since `then`; zero if `then` lies ahead.
@@ -54,15 +59,9 @@ impl Now {
 
     /// A name as from `generateName`: `prefix` and five characters derived from the seed and `salt`.
     pub fn generate_name(&self, prefix: &str, salt: u64) -> String {
-        let mut state = self.seed ^ salt.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        raftsman_apimachinery::names::generate(prefix, move || {
-            // splitmix64: neighbouring salts give unrelated letters.
-            state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-            let mut mixed = state;
-            mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-            mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-            ((mixed ^ (mixed >> 31)) >> 16) as u32
-        })
+        let mut rng = SplitMix64::new(self.seed ^ salt.wrapping_mul(GAMMA));
+
+        raftsman_apimachinery::names::generate(prefix, move || (rng.next_u64() >> 16) as u32)
     }
 }
 

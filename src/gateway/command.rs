@@ -6,6 +6,7 @@ use crate::status::StatusServer;
 use crate::watch::{self, ClusterState};
 use anyhow::Context as _;
 use futures::future::LocalBoxFuture;
+use raftsman_config::GatewayClasses;
 use raftsman_util::task;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
@@ -73,16 +74,8 @@ impl FromStr for PortMapping {
     }
 }
 
-const MANIFEST: &str = include_str!("../../cluster-configs/samples/ingress.yaml");
-const NGINX_CLASS: &str = include_str!("../../cluster-configs/samples/ingress-nginx-class.yaml");
-
 /// How long in-flight requests may run during shutdown before they are aborted.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(40);
-
-/// The objects that deploy the gateway, optionally with the IngressClass `nginx`.
-pub fn manifest(nginx_class: bool) -> String {
-    if nginx_class { format!("{MANIFEST}---\n{NGINX_CLASS}") } else { MANIFEST.to_owned() }
-}
 
 /// Builds the API client. The caller supplies it, so that all commands share one TLS policy.
 pub type BuildClient = fn(kube::Config) -> anyhow::Result<kube::Client>;
@@ -99,7 +92,9 @@ pub fn run(options: Options, build_client: BuildClient) -> LocalBoxFuture<'stati
 async fn serve_gateway(options: Options, build_client: BuildClient) -> anyhow::Result<()> {
     if options.manifest {
         use std::io::Write as _;
-        return Ok(std::io::stdout().lock().write_all(manifest(options.nginx_class).as_bytes())?);
+
+        let classes = if options.nginx_class { GatewayClasses::Nginx } else { GatewayClasses::Default };
+        return Ok(std::io::stdout().lock().write_all(classes.manifest().as_bytes())?);
     }
 
     // This only fails if a provider is already installed, which works as well.
@@ -110,16 +105,7 @@ async fn serve_gateway(options: Options, build_client: BuildClient) -> anyhow::R
     let log = AccessLogger::start(options.access_log, workers).context("failed to start the access log")?;
 
     let ip = wildcard_address();
-    let listener_config = |tls| {
-        move |ports: &PortMapping| ListenerConfig {
-            port: ports.public,
-            address: SocketAddr::new(ip, ports.listen),
-            tls,
-        }
-    };
-    let plain = options.http.iter().map(listener_config(false));
-    let listeners: Vec<ListenerConfig> = plain.chain(options.https.iter().map(listener_config(true))).collect();
-
+    let listeners = options.listeners(ip);
     let proxy =
         Proxy::start(SharedState::new(log, options.behind_proxy, workers), &listeners).context("failed to listen")?;
 
@@ -129,17 +115,7 @@ async fn serve_gateway(options: Options, build_client: BuildClient) -> anyhow::R
         listener.with_context(|| format!("failed to listen on port {} (--status-port)", options.status_port))?;
     Arc::clone(&status).start(listener).context("failed to start the status server")?;
 
-    let ports = |ports: &[PortMapping]| ports.iter().map(|ports| ports.public).collect();
-    let settings = Settings {
-        http_ports: ports(&options.http),
-        https_ports: ports(&options.https),
-        listen_ports: listeners.iter().map(|listener| listener.address.port()).chain([options.status_port]).collect(),
-        behind_proxy: options.behind_proxy,
-        memory_bytes: usize::from(options.memory) << 20,
-        has_system_cas: !raftsman_util::tls::system_certificates().is_empty(),
-        ..Settings::default()
-    };
-
+    let settings = options.settings(&listeners);
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
 
@@ -150,30 +126,9 @@ async fn serve_gateway(options: Options, build_client: BuildClient) -> anyhow::R
             status.set_ready(true);
         }
         None => {
-            let mut config = kube::Config::infer().await.context("not running in a pod, and no kubeconfig found")?;
-            anyhow::ensure!(
-                config.proxy_url.is_none(),
-                "the gateway cannot reach the API through a proxy: remove the kubeconfig's proxy-url, and unset HTTPS_PROXY"
-            );
-
-            // Short timeouts, to fail over quickly when a master's machine is down.
-            config.connect_timeout = Some(Duration::from_secs(3));
-            config.read_timeout = Some(Duration::from_secs(25));
-            let client = build_client(config)?;
-            let service = match options.service.as_deref().map(|service| service.split_once('/')) {
-                Some(Some((namespace, name))) => NamespacedName::new(namespace, name),
-                Some(None) => anyhow::bail!("--service: expected NAMESPACE/NAME"),
-                None => NamespacedName::new(client.default_namespace(), "gateway"),
-            };
-            status.set_client(client.clone());
-
-            let namespace = client.default_namespace().to_owned();
-            let settings = Settings { service: Some(service), namespace, ..settings };
-            let cluster = Arc::new(ClusterState::new(settings, Arc::clone(&proxy.shared)));
-            let ready = Arc::clone(&status);
-            task::spawn(
-                async move { watch::run(client, cluster, holder_identity(), move || ready.set_ready(true)).await },
-            );
+            let config = kube::Config::infer().await.context("not running in a pod, and no kubeconfig found")?;
+            let client = api_client(config, build_client)?;
+            start_watching(client, options.service.as_deref(), settings, &proxy.shared, &status)?;
         }
     }
 
@@ -185,6 +140,72 @@ async fn serve_gateway(options: Options, build_client: BuildClient) -> anyhow::R
     status.begin_shutdown();
     tokio::time::sleep(linger).await;
     proxy.stop(SHUTDOWN_TIMEOUT).await;
+    Ok(())
+}
+
+impl Options {
+    fn listeners(&self, ip: IpAddr) -> Vec<ListenerConfig> {
+        let plain = |ports: &PortMapping| ListenerConfig {
+            port: ports.public,
+            address: SocketAddr::new(ip, ports.listen),
+            tls: false,
+        };
+        let with_tls = |ports: &PortMapping| ListenerConfig { tls: true, ..plain(ports) };
+
+        self.http.iter().map(plain).chain(self.https.iter().map(with_tls)).collect()
+    }
+
+    fn settings(&self, listeners: &[ListenerConfig]) -> Settings {
+        let public_ports = |ports: &[PortMapping]| ports.iter().map(|ports| ports.public).collect();
+
+        Settings {
+            http_ports: public_ports(&self.http),
+            https_ports: public_ports(&self.https),
+            listen_ports: listeners.iter().map(|listener| listener.address.port()).chain([self.status_port]).collect(),
+            behind_proxy: self.behind_proxy,
+            memory_bytes: usize::from(self.memory) << 20,
+            has_system_cas: !raftsman_util::tls::system_certificates().is_empty(),
+            ..Settings::default()
+        }
+    }
+}
+
+fn api_client(mut config: kube::Config, build_client: BuildClient) -> anyhow::Result<kube::Client> {
+    // The client connects directly, so it would ignore the setting.
+    anyhow::ensure!(
+        config.proxy_url.is_none(),
+        "the gateway cannot reach the API through a proxy: remove the kubeconfig's proxy-url, and unset HTTPS_PROXY"
+    );
+
+    // Short timeouts, to fail over quickly when a master's machine is down.
+    config.connect_timeout = Some(Duration::from_secs(3));
+    config.read_timeout = Some(Duration::from_secs(25));
+
+    build_client(config)
+}
+
+/// Spawns the control loop. `service` is the value of `--service`.
+fn start_watching(
+    client: kube::Client,
+    service: Option<&str>,
+    settings: Settings,
+    shared: &Arc<SharedState>,
+    status: &Arc<StatusServer>,
+) -> anyhow::Result<()> {
+    let service = match service.map(|service| service.split_once('/')) {
+        Some(Some((namespace, name))) => NamespacedName::new(namespace, name),
+        Some(None) => anyhow::bail!("--service: expected NAMESPACE/NAME"),
+        None => NamespacedName::new(client.default_namespace(), "gateway"),
+    };
+    status.set_client(client.clone());
+
+    let namespace = client.default_namespace().to_owned();
+    let settings = Settings { service: Some(service), namespace, ..settings };
+    let cluster = Arc::new(ClusterState::new(settings, Arc::clone(shared)));
+
+    let status = Arc::clone(status);
+    task::spawn(async move { watch::run(client, cluster, holder_identity(), move || status.set_ready(true)).await });
+
     Ok(())
 }
 
@@ -204,12 +225,27 @@ fn holder_identity() -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{MANIFEST, PortMapping};
+    use super::{GatewayClasses, PortMapping, api_client};
+
+    #[test]
+    fn proxy_is_refused_before_a_client_is_built() {
+        let error_with = |proxy_url: Option<&str>| {
+            let mut config = kube::Config::new("https://api.invalid".parse().unwrap());
+            config.proxy_url = proxy_url.map(|url| url.parse().unwrap());
+
+            let client = api_client(config, |_| anyhow::bail!("the builder was called"));
+            client.map(drop).unwrap_err().to_string()
+        };
+
+        assert!(error_with(Some("http://proxy.invalid:3128")).contains("cannot reach the API through a proxy"));
+        assert_eq!(error_with(None), "the builder was called");
+    }
 
     #[test]
     fn manifest_runs_gateway_command() {
         use serde::Deserialize as _;
-        let objects = serde_yaml::Deserializer::from_str(MANIFEST).map(serde_json::Value::deserialize);
+        let manifest = GatewayClasses::Default.manifest();
+        let objects = serde_yaml::Deserializer::from_str(&manifest).map(serde_json::Value::deserialize);
         let objects: Vec<serde_json::Value> = objects.collect::<Result<_, _>>().unwrap();
         let pods = objects.iter().find(|object| object["kind"] == "DaemonSet").unwrap();
         let container = &pods["spec"]["template"]["spec"]["containers"][0];
@@ -229,7 +265,8 @@ mod tests {
         use serde::Deserialize as _;
         use serde_json::Value;
 
-        let objects = serde_yaml::Deserializer::from_str(MANIFEST).map(|object| Value::deserialize(object).unwrap());
+        let manifest = GatewayClasses::Default.manifest();
+        let objects = serde_yaml::Deserializer::from_str(&manifest).map(|object| Value::deserialize(object).unwrap());
         let crds: Vec<Value> = objects.filter_map(|object| object["items"].as_array().cloned()).flatten().collect();
 
         let is_kept = |kind: &str, path: &str| {

@@ -1,4 +1,6 @@
 //! Validation of `metadata` (ObjectMeta), common to all kinds.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apimachinery/pkg/api/validation/objectmeta.go`.
 
 use crate::kind::KindInfo;
 use crate::registry;
@@ -112,6 +114,7 @@ fn validate_content(metadata: &Value, path: &str) -> Vec<Cause> {
     if let Some(Value::Array(finalizers)) = metadata.get("finalizers") {
         causes.extend(validate_finalizers(finalizers, &format!("{path}.finalizers")));
     }
+
     causes
 }
 

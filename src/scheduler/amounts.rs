@@ -1,4 +1,6 @@
 //! Resource amounts: a node's allocatable and a pod's requests (upstream's `framework.Resource`).
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/framework/types.go`.
 
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use std::collections::BTreeMap;
@@ -154,7 +156,7 @@ impl Amounts {
     }
 
     /// The resources whose request exceeds `allocatable` minus `used`.
-    pub fn is_insufficient(&self, allocatable: &Self, used: &Self) -> Vec<&str> {
+    pub fn insufficient(&self, allocatable: &Self, used: &Self) -> Vec<&str> {
         let common = [
             (PODS, self.pods, allocatable.pods, used.pods),
             (CPU, self.cpu, allocatable.cpu, used.cpu),

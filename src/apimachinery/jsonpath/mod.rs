@@ -1,5 +1,9 @@
 //! Kubernetes' JSONPath dialect (`-o jsonpath=…`, `--sort-by`, CRD printer columns): text, `{.a.b[0]['c']}`, `[*]`,
 //! `[1:3]`, `[0,2]`, `..a`, `[?(@.a=="b")]`, `{range …}…{end}` and `{"\n"}`.
+//!
+//! Mirrors these files of Kubernetes:
+//! - `staging/src/k8s.io/client-go/util/jsonpath/parser.go`
+//! - `staging/src/k8s.io/client-go/util/jsonpath/jsonpath.go`
 
 use serde_json::Value;
 
@@ -85,7 +89,7 @@ fn fail<T>(message: impl Into<String>) -> Result<T, JsonPathError> {
 impl Template {
     pub fn parse(text: &str) -> Result<Self, JsonPathError> {
         let mut rest = text;
-        let pieces = parse_pieces(&mut rest, false)?;
+        let pieces = parse_pieces(&mut rest, Until::EndOfText)?;
         Ok(Self(pieces))
     }
 
@@ -122,11 +126,19 @@ impl Template {
     }
 }
 
-fn parse_pieces(rest: &mut &str, in_range: bool) -> Result<Vec<Piece>, JsonPathError> {
+/// What ends a sequence of pieces.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Until {
+    EndOfText,
+    /// The `{end}` of a `{range …}`.
+    EndAction,
+}
+
+fn parse_pieces(rest: &mut &str, until: Until) -> Result<Vec<Piece>, JsonPathError> {
     let mut pieces = Vec::new();
     loop {
         let Some((text, action)) = rest.split_once('{') else {
-            if in_range {
+            if until == Until::EndAction {
                 return fail("{range …} without {end}");
             }
             if !rest.is_empty() {
@@ -144,11 +156,11 @@ fn parse_pieces(rest: &mut &str, in_range: bool) -> Result<Vec<Piece>, JsonPathE
         *rest = action.get(end + 1..).unwrap_or_default();
 
         if inner == "end" {
-            return if in_range { Ok(pieces) } else { fail("{end} without {range …}") };
+            return if until == Until::EndAction { Ok(pieces) } else { fail("{end} without {range …}") };
         }
         if let Some(path) = inner.strip_prefix("range ") {
             let path = parse_steps(path.trim())?;
-            pieces.push(Piece::Range(path, parse_pieces(rest, true)?));
+            pieces.push(Piece::Range(path, parse_pieces(rest, Until::EndAction)?));
         } else if inner.starts_with(['"', '\'']) {
             pieces.push(Piece::Text(unquote(inner)?));
         } else {

@@ -1,4 +1,6 @@
 //! Discovery for aggregated APIs.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/kube-aggregator/pkg/apiserver/handler_discovery.go`.
 
 use super::priority::sort_groups;
 use super::{Aggregator, ApiService};
@@ -32,7 +34,7 @@ impl Aggregator {
 
     /// Adds the aggregated groups to an `APIGroupList`, and sorts it by priority.
     pub(crate) fn add_groups(&self, handler: &Handler, list: &mut Value) {
-        let services = self.all(&handler.api.store.view());
+        let services = self.all(&handler.api.store().view());
         let Some(groups) = list.get_mut("groups").and_then(Value::as_array_mut) else { return };
         for service in services.iter() {
             let version = json!({
@@ -63,7 +65,7 @@ impl Aggregator {
     /// Adds the aggregated groups to an `APIGroupDiscoveryList`, and sorts it by priority. Versions whose server does
     /// not respond are marked stale.
     pub(crate) async fn add_discovery(&self, handler: &Handler, list: &mut Value) {
-        let services = self.all(&handler.api.store.view());
+        let services = self.all(&handler.api.store().view());
         let requests = services.iter().map(|service| async move { (service, self.resources(handler, service).await) });
         let responses = futures::future::join_all(requests).await;
         let Some(groups) = list.get_mut("items").and_then(Value::as_array_mut) else { return };

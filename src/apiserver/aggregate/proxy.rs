@@ -1,4 +1,6 @@
 //! Proxies requests to aggregated API servers.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/kube-aggregator/pkg/apiserver/handler_proxy.go`.
 
 use super::ApiService;
 use crate::auth::{EXTRA_HEADER_PREFIX, GROUP_HEADER, USER_HEADER, UserInfo};
@@ -51,6 +53,13 @@ const HEADER_NAME_ESCAPES: &AsciiSet = &CONTROLS
     .add(b'}')
     .add(b'%');
 
+/// The parts of a client's request that are forwarded, besides its body.
+pub(crate) struct RequestHead<'a> {
+    pub method: &'a Method,
+    pub uri: &'a Uri,
+    pub headers: &'a HeaderMap,
+}
+
 impl ApiService {
     fn unreachable(&self, error: &dyn std::fmt::Display) -> Status {
         Status::unavailable(format!("error trying to reach service {}/{}: {error}", self.namespace, self.service))
@@ -70,7 +79,7 @@ impl ApiService {
         let address = format!("https:{}:{}", self.service, self.port);
         let proxy_target = TargetRef { plural: "services", namespace: &self.namespace, name: &address };
         // A 404 would tell the client that the object which it asked for is gone.
-        let backend = DialTarget::resolve(&api.store.view(), api.config.node_port, &proxy_target)
+        let backend = DialTarget::resolve(&api.store().view(), api.config().node_port, &proxy_target)
             .map_err(|error| if error.code == 404 { Status::unavailable(error.message) } else { error })?;
 
         let host = format!("{}.{}.svc", self.service, self.namespace);
@@ -102,7 +111,7 @@ impl ApiService {
         &self,
         handler: &Handler,
         user: &UserInfo,
-        (method, uri, headers): (&Method, &Uri, &HeaderMap),
+        head: RequestHead<'_>,
         body: B,
         upgrade: Option<OnUpgrade>,
     ) -> Result<HttpResponse, Status>
@@ -110,6 +119,8 @@ impl ApiService {
         B: HttpBody<Data = Bytes> + Send + 'static,
         B::Error: Into<Box<dyn Error + Send + Sync>>,
     {
+        let RequestHead { method, uri, headers } = head;
+
         let mut request = Request::new(body);
         *request.method_mut() = method.clone();
         let path = uri.path_and_query().map_or("/", |path| path.as_str());

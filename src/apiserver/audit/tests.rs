@@ -2,7 +2,7 @@
 
 use super::Auditor;
 use super::event::{Collected, Entry, Request};
-use super::policy::{AuditSettings, Level, Stage};
+use super::policy::AuditSettings;
 use super::request_info::RequestInfo;
 use bytes::Bytes;
 use http::Response;
@@ -13,6 +13,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use jiff::Timestamp;
 use raftsman_apimachinery::value::At;
+use raftsman_config::audit_policy::{Level, Stage};
 use raftsman_config::{AuditConfig, AuditWebhookConfig, Interval};
 use serde_json::Value;
 use std::convert::Infallible;
@@ -96,7 +97,7 @@ async fn open_errors_name_the_config_field() {
     let webhook =
         AuditWebhookConfig { config_file: server.clone(), batch_max_size: 1, batch_max_wait: Interval(Duration::ZERO) };
     let config = AuditConfig { policy_file: policy.clone(), log: None, webhook: Some(webhook) };
-    let open_error = || Auditor::open(&config).unwrap_err();
+    let open_error = || Auditor::open(&config).unwrap_err().to_string();
 
     assert!(open_error().starts_with("audit.policyFile "), "{}", open_error());
 

@@ -1,5 +1,8 @@
 //! The review APIs (TokenReview, SubjectAccessReview, SelfSubjectReview and their variants), which are evaluated and
 //! never stored. They back `kubectl auth whoami`, `kubectl auth can-i` and delegated authentication and authorization.
+//!
+//! Mirrors Kubernetes' `pkg/registry/authentication/tokenreview/storage.go` and
+//! `pkg/registry/authorization/subjectaccessreview/rest.go`.
 
 use super::{Access, Attributes, Decision, MASTERS, Rule, UserInfo};
 use raftsman_apimachinery::status::{Cause, Status};
@@ -112,7 +115,6 @@ fn rules_review_status(context: &ReviewContext<'_>, user: &UserInfo, namespace: 
 
 /// Authenticates the token of a TokenReview.
 fn token_review_status(context: &ReviewContext<'_>, body: &Value) -> Value {
-    let rejected = |reason: String| json!({ "user": {}, "error": reason });
     let audiences = body.list("spec.audiences").iter().filter_map(Value::as_str);
     let mut audiences: Vec<String> = audiences.map(str::to_owned).collect();
     if audiences.is_empty() {
@@ -126,7 +128,7 @@ fn token_review_status(context: &ReviewContext<'_>, body: &Value) -> Value {
         context.now,
     ) {
         Ok((user, matched)) => json!({ "authenticated": true, "user": user.to_json(), "audiences": matched }),
-        Err(reason) => rejected(reason),
+        Err(error) => json!({ "user": {}, "error": error.to_string() }),
     }
 }
 

@@ -3,6 +3,8 @@
 //! A request belongs to the first FlowSchema that matches it and occupies seats of that schema's priority level while
 //! it executes. When no seats are free it waits in one of the level's queues, which are served fairly. The
 //! configuration is recompiled when a FlowSchema or PriorityLevelConfiguration changes.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/util/flowcontrol/apf_filter.go`.
 
 mod backoff;
 mod class;
@@ -49,7 +51,9 @@ pub(crate) struct FlowController {
 struct CachedPlan {
     /// The revision of the newest view so far. Views of the same revision are identical.
     revision: Option<u64>,
-    newest: [u64; 2],
+    /// The newest revision of each of [`CONFIG_RESOURCES`] when the plan was built.
+    config_revisions: [u64; 2],
+    /// The compiled configuration.
     plan: Arc<Plan>,
 }
 
@@ -64,11 +68,11 @@ impl FlowController {
 
         // An older view belongs to a request that started earlier.
         if cached.revision.is_none_or(|seen| view.revision() > seen) {
-            let newest =
+            let revisions =
                 CONFIG_RESOURCES.each_ref().map(|resource| view.table(resource).map_or(0, Table::newest_revision));
-            if cached.revision.is_none() || cached.newest != newest {
+            if cached.revision.is_none() || cached.config_revisions != revisions {
                 cached.plan = Arc::new(Plan::build(view, self.seats, &cached.plan));
-                cached.newest = newest;
+                cached.config_revisions = revisions;
             }
             cached.revision = Some(view.revision());
         }

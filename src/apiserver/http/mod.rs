@@ -6,6 +6,7 @@ mod browser;
 mod chunk_queue;
 mod components;
 mod connected;
+mod connection;
 mod connection_limit;
 mod dashboard;
 mod discovery;
@@ -56,7 +57,7 @@ pub(crate) use params::Params;
 pub(crate) use path::{Path, parse};
 pub(crate) use response::HttpResponse;
 pub use server::{Server, ServerError};
-pub use tls::ServerTls;
+pub use tls::{ServerTls, ServerTlsError};
 
 #[cfg(test)]
 mod client;

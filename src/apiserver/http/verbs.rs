@@ -1,4 +1,6 @@
 //! Handlers of the read verbs: get, list and watch.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/endpoints/handlers/get.go`.
 
 use super::chunk_queue::prioritize_read;
 use super::handler::{Handler, RequestContext};
@@ -11,7 +13,7 @@ use crate::fairness::Seat;
 use crate::read::{self, Filter, ListQuery, wait_for_revision};
 use crate::stream::EventSocket;
 use crate::usage;
-use crate::write::{Api, Target, store_error};
+use crate::write::{Target, request_time, store_error};
 use hyper::upgrade::OnUpgrade;
 use raftsman_apimachinery::status::Status;
 use raftsman_registry::kind::{Schema, Subresource};
@@ -51,14 +53,14 @@ pub(super) fn render_options_for(target: &Target, ctx: &RequestContext) -> Resul
 /// # Errors
 ///
 /// 400, 404, 406, and store errors.
-pub(super) async fn get(front: &Arc<Handler>, target: &Target, ctx: &RequestContext) -> Result<HttpResponse, Status> {
+pub(super) async fn get(handler: &Arc<Handler>, target: &Target, ctx: &RequestContext) -> Result<HttpResponse, Status> {
     let rendering = render_options_for(target, ctx)?;
     if ctx.params.flag("export")? == Some(true) {
         return Err(Status::bad_request("the export parameter is no longer supported"));
     }
 
     let _priority = prioritize_read();
-    let store = &front.api.store;
+    let store = handler.api.store();
     let view = match ctx.params.text("resourceVersion") {
         "" => store.read().await.map_err(|error| store_error(&error))?,
         "0" => store.recent().await.map_err(|error| store_error(&error))?,
@@ -72,13 +74,13 @@ pub(super) async fn get(front: &Arc<Handler>, target: &Target, ctx: &RequestCont
 
     let info = target.info();
     let stored = view.get(&target.key()).ok_or_else(|| Status::not_found(info.group, info.plural, &target.name))?;
-    let converted = front.api.convert_to_version(target, vec![stored.clone()]).await?;
+    let converted = handler.api.converter().convert(target, vec![stored.clone()]).await?;
     let object = converted.first().ok_or_else(|| Status::internal("conversion returned no object"))?;
 
     match target.subresource {
         None
         | Some(Subresource::Status | Subresource::EphemeralContainers | Subresource::Resize | Subresource::Approval) => {
-            Ok(render::object(200, &*target.kind, object, rendering, &Api::request_time().now))
+            Ok(render::object(200, &*target.kind, object, rendering, &request_time().now))
         }
         Some(Subresource::Scale) => scale::respond(200, target, object, rendering),
         Some(_) => {
@@ -114,7 +116,7 @@ pub(super) fn list_query(ctx: &RequestContext) -> Result<ListQuery, Status> {
         token: ctx.params.text("continue").to_owned(),
         resource_version: ctx.params.text("resourceVersion").to_owned(),
         resource_version_match: ctx.params.text("resourceVersionMatch").to_owned(),
-        now: Api::request_time().now,
+        now: request_time().now,
     })
 }
 
@@ -123,7 +125,11 @@ pub(super) fn list_query(ctx: &RequestContext) -> Result<ListQuery, Status> {
 /// # Errors
 ///
 /// 400, 406, 410, 422, 504, and store errors.
-pub(super) async fn list(front: &Arc<Handler>, target: &Target, ctx: &RequestContext) -> Result<HttpResponse, Status> {
+pub(super) async fn list(
+    handler: &Arc<Handler>,
+    target: &Target,
+    ctx: &RequestContext,
+) -> Result<HttpResponse, Status> {
     let is_summary = summary::is_requested(target, &ctx.headers);
     let rendering = if is_summary { RenderOptions::default() } else { render_options_for(target, ctx)? };
     let filter = filter(target, ctx)?;
@@ -135,11 +141,11 @@ pub(super) async fn list(front: &Arc<Handler>, target: &Target, ctx: &RequestCon
         query.limit = 0;
     }
 
-    match read::list(&*front.api.store, target, &filter, &query).await {
+    match read::list(handler.api.store().as_ref(), target, &filter, &query).await {
         Ok(listing) if is_summary => Ok(summary::respond(target, listing, limit).await),
         Ok(mut listing) => {
-            listing.items = front.api.convert_and_filter(target, &filter, listing.items).await?;
-            Ok(list_body::list(target, listing, rendering, &ctx.headers, Api::request_time().now).await)
+            listing.items = handler.api.converter().convert_and_filter(target, &filter, listing.items).await?;
+            Ok(list_body::list(target, listing, rendering, &ctx.headers, request_time().now).await)
         }
         Err(error) => Ok(response::error_response_with_metadata(&error.status, &error.metadata)),
     }
@@ -151,10 +157,14 @@ pub(super) async fn list(front: &Arc<Handler>, target: &Target, ctx: &RequestCon
 /// # Errors
 ///
 /// 400, 404, 406, and store errors.
-pub(super) async fn usage(front: &Arc<Handler>, target: &Target, ctx: &RequestContext) -> Result<HttpResponse, Status> {
+pub(super) async fn usage(
+    handler: &Arc<Handler>,
+    target: &Target,
+    ctx: &RequestContext,
+) -> Result<HttpResponse, Status> {
     let rendering = render_options(ctx)?;
     let past = ctx.params.flag("past")? == Some(true);
-    let metrics = usage::usage(front, target, &filter(target, ctx)?, past).await?;
+    let metrics = usage::usage(handler, target, &filter(target, ctx)?, past).await?;
     Ok(response::negotiated(200, rendering.format, rendering.pretty, metrics.to_string().into()))
 }
 
@@ -164,7 +174,7 @@ pub(super) async fn usage(front: &Arc<Handler>, target: &Target, ctx: &RequestCo
 ///
 /// 400, 406, 422, 504, and store errors.
 pub(super) async fn watch(
-    front: &Arc<Handler>,
+    handler: &Arc<Handler>,
     target: &Target,
     ctx: &RequestContext,
     seat: Option<Seat>,
@@ -181,5 +191,5 @@ pub(super) async fn watch(
     let mut collection = target.clone();
     collection.name.clear();
     let socket = EventSocket::from_request(&ctx.headers, upgrade)?;
-    watch::watch(front, &collection, ctx, filter, rendering, seat, socket).await
+    watch::watch(handler, &collection, ctx, filter, rendering, seat, socket).await
 }

@@ -1,4 +1,6 @@
 //! Watch streams: each is a cursor over the store's history, woken by changes that may concern it.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/endpoints/handlers/watch.go`.
 
 use super::body::streamed;
 use super::chunk_queue::Throttle;
@@ -6,8 +8,9 @@ use super::feeds::Subscription;
 use super::handler::{Handler, RequestContext};
 use super::negotiate::{Encoding, Shape};
 use super::params::Params;
-use super::render::{self, RenderOptions};
+use super::render::{self, Bookmark, RenderOptions};
 use super::response::HttpResponse;
+use super::table::Columns;
 use crate::auth::MemberAccount;
 use crate::fairness::{Seat, StreamingSeat};
 use crate::read::{Cursor, Event, EventKind, Filter, SentObjects, wait_for_revision};
@@ -48,6 +51,14 @@ enum Start {
     After(u64),
 }
 
+/// Where events come from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum EventSource {
+    /// The objects that exist when the watch starts.
+    InitialList,
+    History,
+}
+
 struct Options {
     bookmarks: bool,
     initial_end: bool,
@@ -63,8 +74,8 @@ struct Watch {
     cursor: Cursor,
     /// The objects that the client knows of, tracked if later event types depend on it.
     sent_objects: Option<SentObjects>,
-    /// The next event includes a table's column definitions.
-    needs_columns: bool,
+    /// Whether the next event includes a table's column definitions.
+    next_columns: Columns,
     /// All events up to the cursor are queued for the client.
     caught_up: bool,
     api: Arc<Api>,
@@ -86,7 +97,7 @@ struct Watch {
 ///
 /// 400 for a malformed parameter, 504 for a revision that this master has not reached.
 pub(super) async fn watch(
-    front: &Arc<Handler>,
+    handler: &Arc<Handler>,
     target: &Target,
     ctx: &RequestContext,
     filter: Filter,
@@ -94,10 +105,10 @@ pub(super) async fn watch(
     seat: Option<Seat>,
     socket: Option<EventSocket>,
 ) -> Result<HttpResponse, Status> {
-    let api = front.api.clone();
+    let api = handler.api.clone();
     let params = &ctx.params;
-    let store = api.store.clone();
-    let subscription = front.feeds.subscribe(&store, &target.resource(), filter.scope(&target.namespace));
+    let store = api.store().clone();
+    let subscription = handler.feeds.subscribe(&store, &target.resource(), filter.scope(&target.namespace));
 
     let initial_events = params.flag("sendInitialEvents")?;
     let start = start(&api, params, initial_events).await?;
@@ -121,11 +132,11 @@ pub(super) async fn watch(
         options,
         sent_objects: SentObjects::new(&filter),
         cursor: Cursor::new(target, filter, 0),
-        needs_columns: rendering.format.shape == Shape::Table,
+        next_columns: if rendering.format.shape == Shape::Table { Columns::Included } else { Columns::Omitted },
         caught_up: false,
         subscription,
         health: store.health(),
-        shutdown: front.shutdown.clone(),
+        shutdown: handler.shutdown.clone(),
         api,
         sender,
         sending: seat.and_then(Seat::hold_while_streaming),
@@ -133,7 +144,7 @@ pub(super) async fn watch(
         permit: shares::current(),
     };
 
-    let metrics_owner = front.clone();
+    let metrics_owner = handler.clone();
     let run = async move {
         let _watch_guard = metrics_owner.metrics.track_watch();
         watch.run(start).await;
@@ -141,13 +152,15 @@ pub(super) async fn watch(
     let task = task::spawn(run.in_current_span());
 
     let events = ReceiverStream::new(receiver).chain(propagate_panic(task));
+    let encoding = rendering.format.encoding;
+
     Ok(match socket {
         // A WebSocket message carries its own length.
-        Some(socket) if rendering.format.encoding == Encoding::Protobuf => {
-            socket.send(events.map(protobuf::unframed), true)
+        Some(socket) if encoding == Encoding::Protobuf => {
+            socket.send(events.map(protobuf::unframed), encoding.is_binary())
         }
-        Some(socket) => socket.send(events, rendering.format.encoding.is_binary()),
-        None => streaming(events, rendering.format.encoding),
+        Some(socket) => socket.send(events, encoding.is_binary()),
+        None => streaming(events, encoding),
     })
 }
 
@@ -176,8 +189,8 @@ fn streaming(stream: impl Stream<Item = Bytes> + Send + 'static, encoding: Encod
 }
 
 async fn start(api: &Api, params: &Params, initial_events: Option<bool>) -> Result<Start, Status> {
-    let read = async || api.store.read().await.map_err(|error| store_error(&error));
-    let recent = async || api.store.recent().await.map_err(|error| store_error(&error));
+    let read = async || api.store().read().await.map_err(|error| store_error(&error));
+    let recent = async || api.store().recent().await.map_err(|error| store_error(&error));
     let resource_version = params.text("resourceVersion");
 
     match (resource_version, initial_events) {
@@ -189,7 +202,7 @@ async fn start(api: &Api, params: &Params, initial_events: Option<bool>) -> Resu
             let revision = text
                 .parse()
                 .map_err(|_| Status::bad_request(format!("invalid resource version {text:?}: it must be a number")))?;
-            let view = wait_for_revision(&*api.store, revision).await?;
+            let view = wait_for_revision(api.store().as_ref(), revision).await?;
             Ok(if initial == Some(true) { Start::Initial(view) } else { Start::After(revision) })
         }
     }
@@ -224,8 +237,8 @@ impl Watch {
         loop {
             // Also before a bookmark, which must reflect the revisions of changes that do not wake this watch.
             self.catch_up().await?;
-            if std::mem::take(&mut bookmark_due) {
-                self.bookmark(false).await?;
+            if std::mem::take(&mut bookmark_due) && self.options.bookmarks {
+                self.bookmark(Bookmark::Progress).await?;
             }
 
             tokio::select! {
@@ -240,10 +253,10 @@ impl Watch {
         if self.caught_up && self.options.bookmarks {
             self.subscription.skip_unrelated(&mut self.cursor);
             let sent = self.cursor.revision();
-            let missed = self.cursor.advance(&self.api.store.view());
+            let missed = self.cursor.advance(&self.api.store().view());
             let up_to_date = missed.is_ok_and(|events| events.is_empty());
             let revision = if up_to_date { self.cursor.revision() } else { sent };
-            let line = render::bookmark(&*self.target.kind, revision, false, self.form);
+            let line = render::bookmark(&*self.target.kind, revision, Bookmark::Progress, self.form);
             let _ = self.sender.try_send(line);
         }
     }
@@ -259,9 +272,9 @@ impl Watch {
                 let objects = self.cursor.initial(&view, &self.target);
                 drop(view);
                 let events = objects.into_iter().map(|object| Event { kind: EventKind::Added, object });
-                self.send(events.collect(), true).await?;
+                self.send(events.collect(), EventSource::InitialList).await?;
                 if self.options.initial_end {
-                    self.bookmark(true).await?;
+                    self.bookmark(Bookmark::InitialEventsEnd).await?;
                 }
             }
         }
@@ -273,12 +286,12 @@ impl Watch {
     async fn restore_sent_objects(&mut self, revision: u64) -> Option<()> {
         let Some(sent_objects) = &mut self.sent_objects else { return Some(()) };
         // A compacted revision is reported by the first `catch_up`.
-        let Ok(table) = self.api.store.view().table_at(&self.target.resource(), revision) else { return Some(()) };
+        let Ok(table) = self.api.store().view().table_at(&self.target.resource(), revision) else { return Some(()) };
 
         let namespace = (!self.target.namespace.is_empty()).then_some(self.target.namespace.as_str());
         let stored =
             table.list(namespace, None).filter(|object| sent_objects.filter().matches(object)).cloned().collect();
-        let selected = self.api.convert_and_filter(&self.target, sent_objects.filter(), stored).await;
+        let selected = self.api.converter().convert_and_filter(&self.target, sent_objects.filter(), stored).await;
 
         match selected {
             Ok(selected) => {
@@ -306,7 +319,7 @@ impl Watch {
             };
 
             if !events.is_empty() {
-                self.send(events, false).await?;
+                self.send(events, EventSource::History).await?;
             }
             if is_last {
                 return Some(());
@@ -317,7 +330,7 @@ impl Watch {
     /// Returns the next events, and whether they reach the current revision. It keeps no view, which a slow client
     /// would pin in memory.
     fn next_batch(&mut self) -> Result<(Vec<Event>, bool), Status> {
-        let view = self.api.store.view();
+        let view = self.api.store().view();
         if self.member.as_ref().is_some_and(|member| member.is_revoked(&view)) {
             return Err(Status::new(401, "Unauthorized", "the member's credentials were revoked"));
         }
@@ -328,12 +341,12 @@ impl Watch {
     }
 
     /// Sends events, batched into chunks. Initial events take turns with lists.
-    async fn send(&mut self, mut events: Vec<Event>, is_initial: bool) -> Option<()> {
+    async fn send(&mut self, mut events: Vec<Event>, source: EventSource) -> Option<()> {
         self.caught_up = false;
 
         if self.target.kind.conversion_webhook().is_some() {
             let objects = events.iter().map(|event| event.object.clone()).collect();
-            match self.api.convert_to_version(&self.target, objects).await {
+            match self.api.converter().convert(&self.target, objects).await {
                 Ok(objects) => events.iter_mut().zip(objects).for_each(|(event, object)| event.object = object),
                 Err(status) => return self.fail(&status).await,
             }
@@ -347,10 +360,10 @@ impl Watch {
         let mut events = events.into_iter();
         let mut throttle = Throttle::new();
         while !events.as_slice().is_empty() {
-            if is_initial {
+            if source == EventSource::InitialList {
                 throttle.ready().await;
             }
-            let chunk = self.next_chunk(&mut events, &now, is_initial);
+            let chunk = self.next_chunk(&mut events, &now, source);
             self.queue(chunk).await?;
             if let Some(sending) = &self.sending {
                 sending.record_chunk();
@@ -374,18 +387,19 @@ impl Watch {
         }
     }
 
-    fn next_chunk(&mut self, events: &mut std::vec::IntoIter<Event>, now: &str, is_initial: bool) -> Bytes {
+    fn next_chunk(&mut self, events: &mut std::vec::IntoIter<Event>, now: &str, source: EventSource) -> Bytes {
         // With per-client tracking, another watch's event of the same type may carry another state of the object.
-        let cache = self.subscription.shared_events().filter(|_| !is_initial && self.sent_objects.is_none());
+        let may_share = source == EventSource::History && self.sent_objects.is_none();
+        let cache = self.subscription.shared_events().filter(|_| may_share);
 
         let mut lines = Vec::new();
         let mut size = 0;
         while size < self.options.chunk_size
             && let Some(event) = events.next()
         {
-            let columns = std::mem::take(&mut self.needs_columns);
+            let columns = std::mem::replace(&mut self.next_columns, Columns::Omitted);
             let line = match cache {
-                Some(cache) if !columns => cache.line(&self.target.kind, &event, self.form, now),
+                Some(cache) if columns == Columns::Omitted => cache.line(&self.target.kind, &event, self.form, now),
                 _ => render::event_line(&*self.target.kind, &event, self.form, now, columns),
             };
             size += line.len();
@@ -395,11 +409,8 @@ impl Watch {
         if lines.len() == 1 { lines.swap_remove(0) } else { lines.concat().into() }
     }
 
-    async fn bookmark(&mut self, initial_end: bool) -> Option<()> {
-        if !self.options.bookmarks && !initial_end {
-            return Some(());
-        }
-        let line = render::bookmark(&*self.target.kind, self.cursor.revision(), initial_end, self.form);
+    async fn bookmark(&mut self, bookmark: Bookmark) -> Option<()> {
+        let line = render::bookmark(&*self.target.kind, self.cursor.revision(), bookmark, self.form);
         self.sender.send(line).await.ok()
     }
 }

@@ -1,4 +1,6 @@
 //! Locates a pod's container and the agent of its node.
+//!
+//! Mirrors Kubernetes' `pkg/registry/core/pod/strategy.go`.
 
 use super::NodeAddress;
 use crate::http::Params;
@@ -9,6 +11,7 @@ use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At;
 use raftsman_proto::v1::PodRef;
 use raftsman_state::{Key, Object, Resource, View};
+use raftsman_util::error::causes;
 use serde_json::Value;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -31,9 +34,9 @@ impl ContainerLocation {
         let node = &self.address.name;
         let address = &self.address;
 
-        let causes = std::iter::successors(std::error::Error::source(status), |cause| cause.source());
-        if let Some(cause) = causes.map(ToString::to_string).find(|cause| cause.to_lowercase().contains("certificate"))
-        {
+        // Matched by text: an alert that arrives after the handshake passes through h2, which keeps only its message.
+        let mut sources = causes(status).skip(1).map(ToString::to_string);
+        if let Some(cause) = sources.find(|cause| cause.to_lowercase().contains("certificate")) {
             tracing::warn!(node, %address, cause, "TLS handshake with a node failed");
             return Status::unavailable(format!(
                 "TLS handshake with node {node} ({address}) failed: {cause}; see `raftsman pki renew --help`"
@@ -60,30 +63,39 @@ impl ContainerLocation {
 ///
 /// 404 for a missing pod, 400 for an invalid container, 500 for a node without an address.
 pub(super) async fn find(api: &Api, target: &Target, params: &Params) -> Result<Option<ContainerLocation>, Status> {
-    let (view, object, pod) = get_pod(api, target).await?;
+    let StoredPod { view, object, pod } = get_pod(api, target).await?;
     let container = select_container(&pod, params.text("container"))?;
     let node = pod.text("spec.nodeName").to_owned();
     if node.is_empty() {
         return Ok(None);
     }
-    let address = address(&view, &node, api.config.node_port)?;
+    let address = address(&view, &node, api.config().node_port)?;
     let reference =
         PodRef { namespace: target.namespace.clone(), name: target.name.clone(), uid: object.meta.uid.to_string() };
     let waiting_reason = waiting_reason(&pod, &container).to_owned();
     Ok(Some(ContainerLocation { pod: reference, waiting_reason, container, address }))
 }
 
-/// Reads the pod, and returns it with its view.
+/// A pod, and the linearizable view that it was read from.
+pub(super) struct StoredPod {
+    pub view: View,
+    pub object: Arc<Object>,
+    /// The decoded object.
+    pub pod: Value,
+}
+
+/// Reads the pod that a subresource belongs to.
 ///
 /// # Errors
 ///
 /// 404, and store errors.
-pub(super) async fn get_pod(api: &Api, target: &Target) -> Result<(View, Arc<Object>, Value), Status> {
-    let view = api.store.read().await.map_err(|error| store_error(&error))?;
+pub(super) async fn get_pod(api: &Api, target: &Target) -> Result<StoredPod, Status> {
+    let view = api.store().read().await.map_err(|error| store_error(&error))?;
     let key = Target { subresource: None, ..target.clone() }.key();
     let object = view.get(&key).cloned().ok_or_else(|| Status::not_found("", "pods", &target.name))?;
     let pod = serde_json::from_slice(&object.json()).map_err(|error| Status::internal(error.to_string()))?;
-    Ok((view, object, pod))
+
+    Ok(StoredPod { view, object, pod })
 }
 
 /// Returns why a container is waiting; empty if it is not.

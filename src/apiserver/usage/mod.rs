@@ -28,8 +28,8 @@ pub(crate) const VERSION: &str = "v1beta1";
 /// # Errors
 ///
 /// 404 if the object or its metrics do not exist, and store errors.
-pub(crate) async fn usage(front: &Handler, target: &Target, filter: &Filter, past: bool) -> Result<Value, Status> {
-    let view = front.api.store.read().await.map_err(|error| store_error(&error))?;
+pub(crate) async fn usage(handler: &Handler, target: &Target, filter: &Filter, past: bool) -> Result<Value, Status> {
+    let view = handler.api.store().read().await.map_err(|error| store_error(&error))?;
     let info = target.info();
     if !target.name.is_empty() && view.get(&target.key()).is_none() {
         return Err(Status::not_found(info.group, info.plural, &target.name));
@@ -40,13 +40,13 @@ pub(crate) async fn usage(front: &Handler, target: &Target, filter: &Filter, pas
     let selected: Vec<Arc<Object>> = selected.cloned().collect();
 
     let node_names: BTreeSet<&str> = selected.iter().filter_map(|object| node_name(object)).collect();
-    let port = front.api.config.node_port;
+    let port = handler.api.config().node_port;
     // A node without an address has not reported its status yet.
     let addresses = node_names.into_iter().filter_map(|host| Some((host, node_address(&view, host, port).ok()?)));
     // A node keeps its own history under the empty key, since only the masters track its UID.
     let uid = selected.first().map(|item| if info.plural == "nodes" { "" } else { &*item.meta.uid });
     let past_of = uid.filter(|_| past && !target.name.is_empty());
-    let stats = scrape::scrape_stats(&front.nodes, addresses.collect(), past_of).await;
+    let stats = scrape::scrape_stats(&handler.nodes, addresses.collect(), past_of).await;
 
     let mut measured =
         selected.iter().filter_map(|object| metrics::object_metrics(object, stats.get(node_name(object)?)?));
@@ -84,16 +84,24 @@ pub struct PodMeasurement {
     pub time: jiff::Timestamp,
     /// The length of the window.
     pub window: Duration,
-    /// Per container: name, CPU in nanocores and memory in bytes.
-    pub containers: Vec<(String, u64, u64)>,
+    pub containers: Vec<ContainerMeasurement>,
+}
+
+#[derive(Debug, Clone)]
+pub struct ContainerMeasurement {
+    pub name: String,
+    /// In nanocores.
+    pub cpu: u64,
+    /// In bytes.
+    pub memory: u64,
 }
 
 /// Returns the usage of pods, omitting those whose nodes do not respond.
 pub async fn pod_usage(api: &Api, nodes: &NodeClients, pods: &[Arc<Object>]) -> Vec<PodMeasurement> {
-    let view = api.store.view();
+    let view = api.store().view();
     let node_names: BTreeSet<&str> = pods.iter().filter_map(|pod| node_name(pod)).collect();
     let addresses =
-        node_names.into_iter().filter_map(|host| Some((host, node_address(&view, host, api.config.node_port).ok()?)));
+        node_names.into_iter().filter_map(|host| Some((host, node_address(&view, host, api.config().node_port).ok()?)));
     let stats = scrape::scrape_stats(nodes, addresses.collect(), None).await;
 
     let measure = |pod: &Arc<Object>| {
@@ -102,7 +110,7 @@ pub async fn pod_usage(api: &Api, nodes: &NodeClients, pods: &[Arc<Object>]) -> 
             stats.pods.iter().find(|used| used.pod.as_ref().is_some_and(|reference| reference.uid == *pod.meta.uid))?;
         let containers = used.containers.iter().filter_map(|measure| {
             let usage = measure.usage.as_ref()?;
-            Some((measure.name.clone(), usage.cpu_rate, usage.memory))
+            Some(ContainerMeasurement { name: measure.name.clone(), cpu: usage.cpu_rate, memory: usage.memory })
         });
         Some(PodMeasurement {
             pod: pod.meta.uid.to_string(),

@@ -1,18 +1,19 @@
 //! Conversion webhooks, which convert custom resources between versions with different schemas.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/conversion/webhook_converter.go`.
 
+use super::Target;
 use super::context::WriteContext;
 use super::decode::{canonical, stored_json};
-use super::{Api, Target};
-use crate::webhook_client::{PlanError, WebhookEndpoint, WebhookRequest};
+use crate::webhook_client::{PlanError, WebhookEndpoint, WebhookRequest, WebhookResult};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use raftsman_apimachinery::status::{Cause, Status};
 use raftsman_apimachinery::value::{At, copy, set};
 use raftsman_registry::kind::Strategy;
 use raftsman_registry::meta_validation;
-use raftsman_state::{Body, Object};
+use raftsman_state::Object;
 use serde_json::{Value, json};
-use std::sync::Arc;
 use std::time::Duration;
 
 /// The same as upstream's.
@@ -25,14 +26,14 @@ fn review_version(webhook: &Value) -> &str {
 }
 
 /// Builds the `ConversionReview` for the objects that are not in `version`; `None` if all are.
-fn conversion_request(
+pub(crate) fn conversion_request(
     kind: &dyn Strategy,
-    objects: &[&Value],
+    objects: &[Value],
     version: &str,
     request_uid: &str,
 ) -> Option<WebhookRequest> {
     let config = kind.conversion_webhook()?;
-    let others: Vec<&&Value> = objects.iter().filter(|object| object.text("apiVersion") != version).collect();
+    let others: Vec<&Value> = objects.iter().filter(|object| object.text("apiVersion") != version).collect();
     if others.is_empty() {
         return None;
     }
@@ -54,12 +55,12 @@ fn conversion_request(
 
 /// Validates the webhook's response and replaces each converted object in place. `request_uid` is the UID that the
 /// webhook was sent.
-fn merge_converted(
+pub(crate) fn merge_converted(
     kind: &dyn Strategy,
     objects: Vec<Value>,
     version: &str,
     request_uid: &str,
-    result: &Result<Value, String>,
+    result: &WebhookResult,
 ) -> Result<Vec<Value>, Status> {
     let info = kind.info();
     let failed = |reason: &str| {
@@ -68,7 +69,7 @@ fn merge_converted(
         Status::internal(message)
     };
 
-    let response = result.as_ref().map_err(|reason| failed(reason))?.at("response");
+    let response = result.as_ref().map_err(|error| failed(&error.to_string()))?.at("response");
     // Upstream does not require a v1beta1 webhook to return the UID.
     let requires_uid = kind.conversion_webhook().map(review_version) != Some("v1beta1");
     if requires_uid && response.text("uid") != request_uid {
@@ -142,7 +143,10 @@ pub(crate) fn convert(
     object: Value,
     version: &str,
 ) -> Result<Value, PlanError> {
-    let Some(review) = conversion_request(kind, &[&object], version, ctx.request_uid) else { return Ok(object) };
+    let Some(review) = conversion_request(kind, std::slice::from_ref(&object), version, ctx.request_uid) else {
+        return Ok(object);
+    };
+
     let result = ctx.webhook_response(review)?;
     let mut all = merge_converted(kind, vec![object], version, ctx.request_uid, result)?;
     Ok(all.pop().unwrap_or_default())
@@ -172,47 +176,6 @@ pub(super) fn to_storage_version(ctx: &WriteContext<'_>, target: &Target, object
     match target.kind.stored_as() {
         Some(stored) => convert(ctx, &*target.kind, object, &stored.info().api_version()),
         None => Ok(object),
-    }
-}
-
-impl Api {
-    /// Converts stored objects to the requested version. Without a conversion webhook they are returned unchanged, and
-    /// rendering adapts them.
-    ///
-    /// # Errors
-    ///
-    /// The webhook failed.
-    pub(crate) async fn convert_to_version(
-        &self,
-        target: &Target,
-        objects: Vec<Arc<Object>>,
-    ) -> Result<Vec<Arc<Object>>, Status> {
-        let kind = &*target.kind;
-        if kind.conversion_webhook().is_none() || objects.is_empty() {
-            return Ok(objects);
-        }
-
-        let read = |object: &Arc<Object>| serde_json::from_slice::<Value>(&object.json()).unwrap_or_default();
-        let values = objects.iter().map(read).collect::<Vec<Value>>();
-        let version = kind.info().api_version();
-        let all: Vec<&Value> = values.iter().collect();
-        let request_uid = uuid::Uuid::new_v4().to_string();
-        let Some(review) = conversion_request(kind, &all, &version, &request_uid) else {
-            return Ok(objects);
-        };
-
-        let result = self.webhook_client.call(&review).await;
-        let converted = merge_converted(kind, values, &version, &request_uid, &result)?;
-
-        let rebuild = |(object, json): (&Arc<Object>, Value)| {
-            Arc::new(Object::new(
-                object.key.clone(),
-                object.meta.clone(),
-                &Body::plain(json.to_string()),
-                object.revision,
-            ))
-        };
-        Ok(objects.iter().zip(converted).map(rebuild).collect())
     }
 }
 

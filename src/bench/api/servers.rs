@@ -1,11 +1,13 @@
 //! The API servers under test, with their stores.
 
 use super::client::ApiClient;
+use super::kubernetes::Components;
 use super::{kubernetes, masters};
 use crate::cluster::{Process, Usage};
 use anyhow::Context;
 use raftsman_client::kubeconfig::admin_kubeconfig;
 use raftsman_pki::{Credentials, write_private};
+use raftsman_util::error::error_chain;
 use raftsman_util::tls::{Identity, Trust, client_config};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -60,8 +62,10 @@ impl Servers {
         match system {
             ApiSystem::Raftsman => Self::launch("raftsman", root, &masters::start).await,
             ApiSystem::Kubernetes(binaries) => {
-                Self::launch("kubernetes", root, &|directory: &Path| kubernetes::start(binaries, directory, false))
-                    .await
+                Self::launch("kubernetes", root, &|directory: &Path| {
+                    kubernetes::start(binaries, directory, Components::ApiOnly)
+                })
+                .await
             }
         }
     }
@@ -71,7 +75,7 @@ impl Servers {
         let ApiSystem::Kubernetes(binaries) = system else {
             return Self::launch("raftsman", root, &masters::start_large).await;
         };
-        let start = |directory: &Path| kubernetes::start(binaries, directory, true);
+        let start = |directory: &Path| kubernetes::start(binaries, directory, Components::ControlPlane);
         let mut servers = Self::launch("kubernetes", root, &start).await?;
         let controllers = kubernetes::start_controllers(binaries, servers.directory(), &servers.kubeconfig())?;
         servers.processes.extend(controllers);
@@ -148,7 +152,12 @@ impl Servers {
             let Err(error) = response else { return Ok(()) };
 
             let name = self.name;
-            anyhow::ensure!(Instant::now() < deadline, "{name}: {} is not ready: {error:#}", self.addresses[index]);
+            anyhow::ensure!(
+                Instant::now() < deadline,
+                "{name}: {} is not ready: {}",
+                self.addresses[index],
+                error_chain(error.as_ref())
+            );
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }

@@ -1,4 +1,6 @@
 //! Runtime cost limits, in upstream's units: about one per step, and one per ten bytes of text read or written.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/apis/cel/config.go`.
 
 use std::borrow::Cow;
 
@@ -20,13 +22,6 @@ pub enum EvalError {
     /// The request's cost budget is exhausted.
     #[error("validation failed due to running out of cost budget, no further validation rules will be run")]
     OutOfBudget,
-}
-
-impl EvalError {
-    /// Whether evaluation of the whole request must stop.
-    pub fn is_fatal(&self) -> bool {
-        !matches!(self, Self::Failed(_))
-    }
 }
 
 /// The remaining cost budget.

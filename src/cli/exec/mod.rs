@@ -1,21 +1,24 @@
 //! `raftsman exec`: runs a command in a container, with or without a TTY.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/kubectl/pkg/cmd/exec/exec.go`.
 
 mod terminal;
 #[cfg(test)]
 mod tests;
 
 use crate::manifest::ManifestSources;
-use crate::pods::{default_container, resolve_pods, workload_pods};
+use crate::pods::{choose_container, resolve_pods, workload_pods};
 use crate::resources::{Catalog, select_from_manifests};
 use anyhow::{Context, bail};
 use clap::Args;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
-use kube::api::{AttachParams, AttachedProcess, TerminalSize};
+use kube::api::{AttachParams, AttachedProcess};
 use raftsman_client::connect::Cluster;
 use raftsman_client::duration_flags::parse_timeout;
 use raftsman_client::kubeconfig::Target;
 use raftsman_client::output::ErrorReporter;
+use raftsman_util::error::error_chain;
 use raftsman_util::task;
 use serde_json::Value;
 use std::io::Read;
@@ -74,7 +77,7 @@ pub async fn run(options: &ExecOptions) -> anyhow::Result<ExitCode> {
     }
 
     let parameters = AttachParams {
-        container: options.container.clone().or_else(|| default_container(&pod, options.quiet)),
+        container: options.container.clone().or_else(|| choose_container(&pod, options.quiet)),
         stdin: options.stdin,
         stdout: true,
         // A TTY merges stderr into stdout.
@@ -130,7 +133,7 @@ fn exec_error(error: &kube::Error, pod: &str) -> anyhow::Error {
         kube::Error::Api(status) => {
             anyhow::anyhow!("Error from server ({}): {}", status.reason, status.message)
         }
-        other => anyhow::anyhow!("exec in pod {pod}: {}", raftsman_client::connect::error_chain_text(other)),
+        other => anyhow::anyhow!("exec in pod {pod}: {}", error_chain(other)),
     }
 }
 
@@ -155,8 +158,8 @@ async fn stream_session(mut process: AttachedProcess, tty: bool, quiet: bool) ->
         task::spawn(async move {
             use futures::SinkExt;
             loop {
-                if let Some((height, width)) = size()
-                    && sizes.send(TerminalSize { height, width }).await.is_err()
+                if let Some(size) = size()
+                    && sizes.send(size).await.is_err()
                 {
                     break;
                 }

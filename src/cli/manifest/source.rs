@@ -1,4 +1,6 @@
 //! Manifest sources: `-f` files, directories and standard input.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/cli-runtime/pkg/resource/visitor.go`.
 
 use crate::manifest::{Document, DocumentError, parse};
 use anyhow::{Context, bail};
@@ -97,7 +99,7 @@ fn files(source: &Path, recursive: bool) -> anyhow::Result<Vec<PathBuf>> {
         let path = entry.with_context(|| source.display().to_string())?.path();
         if path.is_dir() {
             if recursive {
-                paths.extend(files(&path, true)?);
+                paths.extend(files(&path, recursive)?);
             }
         } else if path
             .extension()

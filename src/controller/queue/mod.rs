@@ -1,5 +1,8 @@
 //! A controller's work queue, like client-go's rate-limiting `workqueue`: deduplication, delays and per-key backoff. A
 //! key is never processed twice at once. Namespaces take turns, and the keys of a resync wait separately.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/client-go/util/workqueue/queue.go`, `delaying_queue.go` and
+//! `rate_limiting_queue.go`.
 
 mod pacing;
 mod resync;
@@ -148,23 +151,6 @@ impl WorkQueue {
         item.since = self.metrics.as_mut().map(QueueMetrics::on_ready);
         let namespace = key.object.namespace.clone();
         self.ready.push(&namespace, key);
-    }
-
-    /// Queues a key for `due`, unless it is already queued for earlier.
-    pub fn add_at(&mut self, key: WorkKey, due: Duration) {
-        let item = self.items.entry(key.clone()).or_default();
-        if item.running.is_some() {
-            item.dirty = true;
-            return;
-        }
-        if item.ready || item.due.is_some_and(|earlier| earlier <= due) {
-            return;
-        }
-
-        if let Some(later) = item.due.replace(due) {
-            self.delayed.remove(&(later, key.clone()));
-        }
-        self.delayed.insert((due, key));
     }
 
     /// Moves the delayed keys that are due to the ready queue.

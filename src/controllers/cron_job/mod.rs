@@ -2,6 +2,8 @@
 //!
 //! A Job's name is derived from its scheduled minute, so any leader either creates it or finds it. No run is lost or
 //! duplicated if a leader dies between creating a Job and recording it in the status.
+//!
+//! Mirrors Kubernetes' `pkg/controller/cronjob/cronjob_controllerv2.go`.
 
 mod build;
 mod history;
@@ -16,7 +18,7 @@ use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use raftsman_controller::objects::{self, CRON_JOBS, JOBS};
 use raftsman_controller::subject::Subject;
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, ownership, patch};
+use raftsman_controller::{Action, Controller, Now, Plan, TypeMeta, WorkKey, ownership, patch};
 use raftsman_state::{Change, Object, Resource, View};
 use schedule::Due;
 use std::sync::Arc;
@@ -39,6 +41,12 @@ struct SyncContext<'a> {
     /// The new status.
     status: CronJobStatus,
     plan: Plan,
+}
+
+impl SyncContext<'_> {
+    fn warn(&mut self, reason: &'static str, message: String) {
+        self.plan.push(self.subject.warning_event(reason, message));
+    }
 }
 
 struct OwnedJob {
@@ -109,7 +117,7 @@ impl Controller for CronJobController {
         let Some((object, cron_job)) = objects::get::<CronJob>(view, key) else {
             return Plan::none();
         };
-        let subject = Subject { object, type_meta: ("batch/v1", "CronJob") };
+        let subject = Subject { object, type_meta: TypeMeta::CRON_JOB };
         let status = cron_job.status.clone().unwrap_or_default();
         let mut ctx =
             SyncContext { view, now, subject, cron_job: &cron_job, spec: &cron_job.spec, status, plan: Plan::none() };
@@ -147,14 +155,14 @@ fn update_status(ctx: &mut SyncContext<'_>, owned_jobs: &[OwnedJob]) {
         let owned = owned_jobs.iter().find(|owned| reference.uid.as_deref() == Some(&*owned.object.meta.uid));
         let name = reference.name.clone().unwrap_or_default();
         let event = match owned.map(|owned| (owned, finished_condition(&owned.job))) {
-            None => ctx.subject.event(true, "MissingJob", format!("Active job went missing: {name}")),
+            None => ctx.subject.normal_event("MissingJob", format!("Active job went missing: {name}")),
             Some((_, None)) => {
                 active.push(reference);
                 continue;
             }
             Some((_, Some(condition))) => {
-                let event = format!("Saw completed job: {name}, condition: {}", condition.type_);
-                ctx.subject.event(true, "SawCompletedJob", event)
+                let message = format!("Saw completed job: {name}, condition: {}", condition.type_);
+                ctx.subject.normal_event("SawCompletedJob", message)
             }
         };
         ctx.plan.push(event);
@@ -178,14 +186,13 @@ fn update_status(ctx: &mut SyncContext<'_>, owned_jobs: &[OwnedJob]) {
 
 /// Starts the due Job according to the concurrency policy. Returns the actions to run before the status is written.
 fn start_due_job(ctx: &mut SyncContext<'_>, owned_jobs: &[OwnedJob], due: &Due) -> Option<Vec<Action>> {
-    let time = due.time?;
+    let time = due.time;
     let key = build::key(ctx, time);
     if let Some(object) = ctx.view.get(&key) {
         // Either a previous leader created it, or an unrelated Job has the name and this run is skipped.
         if !owned_jobs.iter().any(|owned| owned.object.key == key) {
-            let event = format!("Error creating job: jobs.batch {:?} already exists", object.key.name());
-            let event = ctx.subject.event(false, "FailedCreate", event);
-            ctx.plan.push(event);
+            let message = format!("Error creating job: jobs.batch {:?} already exists", object.key.name());
+            ctx.warn("FailedCreate", message);
         }
         ctx.status.last_schedule_time = Some(Time(time));
         return None;
@@ -195,9 +202,8 @@ fn start_due_job(ctx: &mut SyncContext<'_>, owned_jobs: &[OwnedJob], due: &Due) 
     let active = owned_jobs.iter().filter(|owned| !owned.is_finished() && scheduled_time(&owned.job).is_some());
     match ctx.spec.concurrency_policy.as_deref() {
         Some("Forbid") if ctx.status.active.is_some() => {
-            let event = "Not starting job because prior execution is running and concurrency policy is Forbid";
-            let event = ctx.subject.event(true, "JobAlreadyActive", event.to_owned());
-            ctx.plan.push(event);
+            let message = "Not starting job because prior execution is running and concurrency policy is Forbid";
+            ctx.plan.push(ctx.subject.normal_event("JobAlreadyActive", message.to_owned()));
             return None;
         }
         Some("Replace") => {
@@ -207,8 +213,8 @@ fn start_due_job(ctx: &mut SyncContext<'_>, owned_jobs: &[OwnedJob], due: &Due) 
         _ => {}
     }
 
-    let event = ctx.subject.event(true, "SuccessfulCreate", format!("Created job {}", key.name()));
-    chain.push(Action::Create { object: build::job(ctx, due, time, &key)?, key });
+    let event = ctx.subject.normal_event("SuccessfulCreate", format!("Created job {}", key.name()));
+    chain.push(Action::Create { object: build::job(ctx, due, &key)?, key });
     chain.push(event);
 
     // The Job is added to `active` by the plan that its creation triggers.

@@ -1,4 +1,6 @@
 //! Deployment controller: rolls out pod templates through ReplicaSets.
+//!
+//! Mirrors Kubernetes' `pkg/controller/deployment/deployment_controller.go`.
 
 mod conditions;
 mod limits;
@@ -15,7 +17,7 @@ use k8s_openapi::api::apps::v1::{Deployment, DeploymentSpec};
 use raftsman_apimachinery::selector::Selector;
 use raftsman_controller::objects::{self, DEPLOYMENTS, PODS, REPLICA_SETS};
 use raftsman_controller::subject::Subject;
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, ownership, pods, selector};
+use raftsman_controller::{Action, Controller, Now, Plan, TypeMeta, WorkKey, ownership, pods, selector};
 use raftsman_state::{Change, Object, Resource, View};
 use replica_sets::{OwnedReplicaSet, OwnedReplicaSets};
 use std::sync::Arc;
@@ -94,7 +96,7 @@ impl Controller for DeploymentController {
             return Plan::none();
         };
 
-        let subject = Subject { object, type_meta: ("apps/v1", "Deployment") };
+        let subject = Subject { object, type_meta: TypeMeta::DEPLOYMENT };
         let mut ctx = SyncContext { view, now, subject, deployment, spec, plan: Plan::none() };
         reconcile(&mut ctx, &selector, &self.replica_sets);
         ctx.plan
@@ -116,7 +118,7 @@ fn reconcile(ctx: &mut SyncContext<'_>, selector: &Selector, index: &LabelIndex)
     }
 
     if ctx.subject.is_deleting() {
-        return status::sync(ctx, &sets, false);
+        return status::sync(ctx, &sets);
     }
 
     let paused = ctx.spec.paused == Some(true);
@@ -125,14 +127,14 @@ fn reconcile(ctx: &mut SyncContext<'_>, selector: &Selector, index: &LabelIndex)
     }
 
     if paused || is_scaling(ctx, &sets) {
-        if !revisions::sync(ctx, &mut sets, false) {
-            return status::sync(ctx, &sets, false);
+        if !revisions::sync(ctx, &sets) {
+            return status::sync(ctx, &sets);
         }
         scale::scale(ctx, &mut sets);
         if paused {
             rollout::clean_up(ctx, &sets);
         }
-        return status::sync(ctx, &sets, false);
+        return status::sync(ctx, &sets);
     }
 
     let recreate = ctx.spec.strategy.as_ref().and_then(|strategy| strategy.type_.as_deref()) == Some("Recreate");

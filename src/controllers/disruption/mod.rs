@@ -1,12 +1,14 @@
 //! Disruption controller: computes the status of PodDisruptionBudgets, which the eviction subresource enforces (see
 //! `raftsman_api::disruption`).
+//!
+//! Mirrors Kubernetes' `pkg/controller/disruption/disruption.go`.
 
 mod scale;
 mod stale;
 #[cfg(test)]
 mod tests;
 
-use crate::int_or_percent::scaled_value;
+use crate::int_or_percent::{Rounding, scaled_value};
 use crate::label_index::LabelIndex;
 use crate::pod_counts::saturating_i32;
 use crate::selector_index::SelectorIndex;
@@ -18,8 +20,9 @@ use raftsman_api::disruption::{self, DELETION_TIMEOUT, SYNC_FAILED};
 use raftsman_apimachinery::selector::Selector;
 use raftsman_controller::objects::{self, BUDGETS, PODS, REPLICA_SETS};
 use raftsman_controller::subject::Subject;
-use raftsman_controller::{Action, Controller, Now, Plan, PodSummary, WorkKey, ownership, patch, pods};
+use raftsman_controller::{Action, Controller, Now, Plan, PodSummary, TypeMeta, WorkKey, ownership, patch, pods};
 use raftsman_state::{Change, Object, Resource, View};
+use scale::{ExpectedScale, ExpectedScaleError};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -111,7 +114,7 @@ impl Controller for DisruptionController {
         let covered = disruption::selector(&budget).map(|selector| self.pods.select(view, key.namespace(), &selector));
         let covered = covered.unwrap_or_default();
 
-        let subject = Subject { object, type_meta: ("policy/v1", "PodDisruptionBudget") };
+        let subject = Subject { object, type_meta: TypeMeta::POD_DISRUPTION_BUDGET };
         let old = budget.status.clone().unwrap_or_default();
         let observed = PodDisruptionBudgetStatus { observed_generation: budget.metadata.generation, ..old };
         let (status, mut plan) = compute_status(view, &subject, spec, observed, &covered, now);
@@ -137,22 +140,22 @@ fn compute_status(
 ) -> (PodDisruptionBudgetStatus, Plan) {
     let mut plan = Plan::none();
     if covered.is_empty() {
-        plan.push(subject.event(true, "NoPods", "No matching pods found".to_owned()));
+        plan.push(subject.normal_event("NoPods", "No matching pods found".to_owned()));
     }
 
     let (expected, desired) = match expected_counts(view, spec, covered) {
         Ok(ExpectedCounts { pods, healthy, unmanaged }) => {
             if unmanaged {
-                plan.push(subject.event(false, "UnmanagedPods", UNMANAGED_MESSAGE.to_owned()));
+                plan.push(subject.warning_event("UnmanagedPods", UNMANAGED_MESSAGE.to_owned()));
             }
             (pods, healthy)
         }
         Err(error) => {
             let message = format!("Failed to calculate the number of expected pods: {error}");
-            plan.push(subject.event(false, "CalculateExpectedPodCountFailed", message));
+            plan.push(subject.warning_event("CalculateExpectedPodCountFailed", message));
             // Fail safe: allow no disruptions if the expected count is unknown.
             status.disruptions_allowed = Some(0);
-            disruption::set_allowed_condition(&mut status, "False", SYNC_FAILED, error, now.time);
+            disruption::set_allowed_condition(&mut status, "False", SYNC_FAILED, error.to_string(), now.time);
             return (status, plan);
         }
     };
@@ -209,14 +212,14 @@ fn expected_counts(
     view: &View,
     spec: &PodDisruptionBudgetSpec,
     covered: &[&Arc<Object>],
-) -> Result<ExpectedCounts, String> {
+) -> Result<ExpectedCounts, ExpectedScaleError> {
     let count = i64::try_from(covered.len()).unwrap_or(i64::MAX);
     match (&spec.max_unavailable, &spec.min_available) {
         (Some(max_unavailable), _) => {
-            let (pods, unmanaged) = scale::expected_scale(view, covered)?;
+            let ExpectedScale { replicas: pods, unmanaged } = scale::expected_scale(view, covered)?;
             Ok(ExpectedCounts {
                 pods,
-                healthy: pods.saturating_sub(scaled_value(max_unavailable, pods, true)).max(0),
+                healthy: pods.saturating_sub(scaled_value(max_unavailable, pods, Rounding::Up)).max(0),
                 unmanaged,
             })
         }
@@ -224,8 +227,8 @@ fn expected_counts(
             Ok(ExpectedCounts { pods: count, healthy: (*min_available).into(), unmanaged: false })
         }
         (None, Some(min_available)) => {
-            let (pods, unmanaged) = scale::expected_scale(view, covered)?;
-            Ok(ExpectedCounts { pods, healthy: scaled_value(min_available, pods, true), unmanaged })
+            let ExpectedScale { replicas: pods, unmanaged } = scale::expected_scale(view, covered)?;
+            Ok(ExpectedCounts { pods, healthy: scaled_value(min_available, pods, Rounding::Up), unmanaged })
         }
         (None, None) => Ok(ExpectedCounts { pods: 0, healthy: 0, unmanaged: false }),
     }

@@ -1,10 +1,13 @@
 //! EndpointSlice controller: at most 100 endpoints per slice, rewriting as few slices per change as possible.
+//!
+//! Mirrors Kubernetes' `pkg/controller/endpointslice/endpointslice_controller.go` and
+//! `staging/src/k8s.io/endpointslice/reconciler.go`.
 
+use super::batching::{self, Published};
 use super::managed_slices::{self, GroupKey, MANAGED_BY, Port, SERVICE_NAME, Slice};
 use super::member::{Member, family};
 use super::{
-    ServiceIndex, ZONE, affected_services, batching, is_headless, members, publishes_not_ready, selected_labels,
-    topology, zone,
+    ServiceIndex, ZONE, affected_services, is_headless, members, publishes_not_ready, selected_labels, topology, zone,
 };
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Service;
@@ -12,7 +15,7 @@ use k8s_openapi::api::discovery::v1::{
     Endpoint, EndpointConditions, EndpointHints, EndpointPort, EndpointSlice, ForNode, ForZone,
 };
 use raftsman_controller::objects::{self, ENDPOINT_SLICES, NODES, POD_NODE, SERVICES};
-use raftsman_controller::{Action, Controller, Now, Plan, PodSummary, WorkKey};
+use raftsman_controller::{Action, Controller, Now, Plan, PodSummary, TypeMeta, WorkKey};
 use raftsman_state::Key;
 use raftsman_state::{Change, Object, Resource, View};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -102,7 +105,7 @@ impl Controller for EndpointSliceController {
 
         let labels = labels(&service);
         let mut groups = groups(view, &service, &members);
-        let events = match topology::is_auto(&service) {
+        let hint_reports = match topology::is_auto(&service) {
             true => topology::add_hints(view, &mut groups, &existing),
             false => Vec::new(),
         };
@@ -121,7 +124,7 @@ impl Controller for EndpointSliceController {
                 slice.endpoints = Some(rest);
                 slice.ports = Some(ports.clone());
                 set_trigger_time(&mut slice, triggered);
-                managed_slices::create(view, now, ("Service", &object), slice, salt)
+                managed_slices::create(view, now, TypeMeta::SERVICE, &object, slice, salt)
             });
         }
 
@@ -129,10 +132,7 @@ impl Controller for EndpointSliceController {
 
         // Record Events only together with the change that they explain.
         if !plan.chains.is_empty() {
-            for (enabled, message) in events {
-                let reason = if enabled { "TopologyAwareHintsEnabled" } else { "TopologyAwareHintsDisabled" };
-                plan.push(objects::event(&object, ("v1", "Service"), enabled, reason, message));
-            }
+            hint_reports.iter().for_each(|report| plan.push(report.event(&object)));
         }
 
         plan
@@ -149,13 +149,13 @@ fn node_is_deleted(view: &View, member: &Member<'_>) -> bool {
     member.node.is_some_and(|node| view.get(&Key::new(&NODES, "", node)).is_none())
 }
 
-fn published(slices: &[Slice]) -> impl Iterator<Item = batching::Published<'_>> {
+fn published(slices: &[Slice]) -> impl Iterator<Item = Published<'_>> {
     let endpoints = slices.iter().flat_map(|(_, slice)| slice.endpoints.iter().flatten());
     endpoints.filter_map(|endpoint| {
         let address = endpoint.addresses.first()?;
         let conditions = endpoint.conditions.as_ref()?;
         let is_ready = conditions.ready == Some(true);
-        (is_ready || conditions.serving == Some(true)).then_some((address.as_str(), is_ready))
+        (is_ready || conditions.serving == Some(true)).then_some(Published { address, is_ready })
     })
 }
 
@@ -285,10 +285,18 @@ fn hints(service: &Service, node: Option<&str>, zone: Option<&str>) -> Option<En
     (nodes.is_some() || zones.is_some()).then_some(EndpointHints { for_nodes: nodes, for_zones: zones })
 }
 
-/// An endpoint's identity: its pod's UID and its address.
-pub(super) fn identity(endpoint: &Endpoint) -> (Option<&str>, Option<&str>) {
-    let uid = endpoint.target_ref.as_ref().and_then(|reference| reference.uid.as_deref());
-    (uid, endpoint.addresses.first().map(String::as_str))
+/// What identifies an endpoint across updates.
+#[derive(PartialEq, Eq, Hash)]
+pub(super) struct Identity<'a> {
+    pod_uid: Option<&'a str>,
+    address: Option<&'a str>,
+}
+
+pub(super) fn identity(endpoint: &Endpoint) -> Identity<'_> {
+    Identity {
+        pod_uid: endpoint.target_ref.as_ref().and_then(|reference| reference.uid.as_deref()),
+        address: endpoint.addresses.first().map(String::as_str),
+    }
 }
 
 /// An existing slice and its desired endpoints.

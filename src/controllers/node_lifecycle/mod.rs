@@ -1,5 +1,7 @@
 //! Node lifecycle controller: marks nodes without heartbeats `Unknown`, marks their pods unready, and maintains the
 //! condition taints.
+//!
+//! Mirrors Kubernetes' `pkg/controller/nodelifecycle/node_lifecycle_controller.go`.
 
 mod conditions;
 mod taints;
@@ -15,11 +17,12 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use raftsman_api::heartbeat;
 use raftsman_controller::objects::{self, LEASES, NODES, POD_NODE};
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, pods};
+use raftsman_controller::{Action, Controller, Now, Plan, TypeMeta, WorkKey, pods};
 use raftsman_state::{Change, Object, Resource, View};
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
+use taints::Eviction;
 
 /// How long a cluster that has just started waits for a node's first heartbeat (upstream `--node-startup-grace-period`).
 const STARTUP_GRACE_PERIOD: Duration = Duration::from_secs(60);
@@ -162,7 +165,7 @@ impl Controller for NodeLifecycle {
         }
 
         let alive = conditions::ready_status(&node) == Some("True");
-        if let Some(desired) = taints::desired(&node, false, now) {
+        if let Some(desired) = taints::desired(&node, Eviction::Continue, now) {
             plan.push(Action::patch(object, json!({ "spec": { "taints": desired } })));
         }
         if !alive {
@@ -191,6 +194,6 @@ fn mark_not_ready(object: &Object, now: &Now) -> Vec<Action> {
 
     vec![
         Action::patch_status(object, json!({ "status": { "conditions": conditions } })),
-        objects::event(object, ("v1", "Pod"), false, "NodeNotReady", "Node is not ready".to_owned()),
+        objects::warning_event(object, TypeMeta::POD, "NodeNotReady", "Node is not ready".to_owned()),
     ]
 }

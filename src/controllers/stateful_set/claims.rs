@@ -1,5 +1,7 @@
 //! PersistentVolumeClaims of a StatefulSet: created before their pods, and retained or deleted according to the
 //! retention policy (KEP-1847).
+//!
+//! Mirrors Kubernetes' `pkg/controller/statefulset/stateful_pod_control.go`.
 
 use super::{SyncContext, identity};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
@@ -63,7 +65,7 @@ pub(super) fn create_missing(ctx: &SyncContext<'_>, ordinal: i64) -> Vec<Action>
         let pod = identity::pod_name(ctx, ordinal);
         let message = format!("create Claim {claim} Pod {pod} in StatefulSet {} success", ctx.subject.name());
         actions.push(Action::Create { key, object });
-        actions.push(ctx.subject.event(true, "SuccessfulCreate", message));
+        actions.push(ctx.subject.normal_event("SuccessfulCreate", message));
     }
 
     actions

@@ -5,6 +5,7 @@ use crate::plan::normalize;
 use crate::plan::route::{HeaderChange, PathChange, Route, WeightedBackend};
 use crate::plan::table::Protocol;
 use crate::serve::access_log::RequestRecord;
+use crate::serve::admission::{self, MatchedRoute};
 use crate::serve::body::{RequestBody, ResponseBody, StreamingResponse, UploadMeter};
 use crate::serve::client::Client;
 use crate::serve::forward::{ForwardError, ForwardOptions, UpstreamBody, UpstreamResponse, forward, is_idempotent};
@@ -13,16 +14,15 @@ use crate::serve::policy::{Decision, PolicyContext};
 use crate::serve::raw_target;
 use crate::serve::request_guard::RequestGuard;
 use crate::serve::routing::ActiveRoute;
-use crate::serve::sender::copy_with_body;
-use crate::serve::spellings::{has_parent_segment, readings};
+use crate::serve::sender::{HttpVersion, copy_with_body};
+use crate::serve::spellings::has_parent_segment;
 use crate::serve::tunnel;
 use crate::serve::worker::Worker;
 use bytes::Bytes;
 use http::header::{self, HeaderValue};
-use http::{Method, Request, Response, StatusCode, Version};
+use http::{Request, Response, StatusCode, Version};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::{Body as _, Incoming};
-use std::borrow::Cow;
 use std::convert::Infallible;
 use std::sync::Arc;
 
@@ -42,32 +42,14 @@ pub async fn handle_request(
     let record = worker.log().is_enabled().then(|| RequestRecord::new(&request, client.address.ip()));
     let mut guard = Some(RequestGuard::new(&worker, &routing, &client, record));
 
-    if headers::has_invalid_host(&request) {
-        return Ok(local_response(
-            &mut guard,
-            StatusCode::BAD_REQUEST,
-            "invalid Host header: expected one HOST[:PORT]",
-        ));
-    }
-
-    let host = match headers::host(&request) {
-        Some(host) => host,
-        // HTTP/1.0 may omit the host; rules for any host then apply.
-        None if request.version() == Version::HTTP_10 => Cow::Borrowed(""),
-        None => return Ok(local_response(&mut guard, StatusCode::BAD_REQUEST, "missing Host header")),
+    let host = match admission::target_host(&request) {
+        Ok(host) => host,
+        Err((status, message)) => return Ok(local_response(&mut guard, status, message)),
     };
-    if request.method() == Method::CONNECT {
-        return Ok(local_response(&mut guard, StatusCode::NOT_IMPLEMENTED, "CONNECT is not supported"));
-    }
 
     let cleaned = headers::remove_dot_segments(request.uri().path());
     let raw_path = cleaned.as_deref().unwrap_or_else(|| request.uri().path());
     let canonical = normalize::canonical(raw_path);
-    if canonical.contains("..") && has_parent_segment(&canonical) {
-        // Some backends would resolve the segment, and so escape the path that the rule allows.
-        return Ok(local_response(&mut guard, StatusCode::BAD_REQUEST, "the path contains an obfuscated .. segment"));
-    }
-
     let info = RequestInfo {
         host: &host,
         path: &canonical,
@@ -75,45 +57,12 @@ pub async fn handle_request(
         method: request.method(),
         headers: request.headers(),
     };
-    let route_match = routing.table.find(client.listener, &info);
 
-    // Ingresses have no listeners, so any connection may carry their requests.
-    if let Some(session) = &client.tls
-        && route_match.is_none_or(|(rule, _)| rule.gateway.is_some())
-        && routing.table.port(client.listener).is_some_and(|port| port.is_misdirected(&session.server_name, &host))
-    {
-        return Ok(local_response(&mut guard, StatusCode::MISDIRECTED_REQUEST, "the host belongs to another listener"));
-    }
-
-    let Some((rule, _)) = route_match else {
-        return Ok(local_response(
-            &mut guard,
-            StatusCode::NOT_FOUND,
-            "no Ingress or HTTPRoute matches this host and path",
-        ));
+    let MatchedRoute { active, prefix_len } = match admission::admit(&routing, &client, &info, &mut guard) {
+        Ok(matched) => matched,
+        Err((status, message)) => return Ok(local_response(&mut guard, status, message)),
     };
-
-    let prefix_len = rule.prefix_len;
-    let active = Arc::clone(routing.route(Some(rule.route)));
     let route = &*active.route;
-    if let Some(message) = guard.as_mut().and_then(|guard| guard.admit(&active, routing.table.budget.requests).err()) {
-        return Ok(local_response(&mut guard, StatusCode::SERVICE_UNAVAILABLE, message));
-    }
-
-    if route.denied {
-        let message = "the route requires access control that this gateway cannot apply: see its Events or status";
-        return Ok(local_response(&mut guard, StatusCode::FORBIDDEN, message));
-    }
-
-    let is_restricted = |path: &String| {
-        let other = routing.table.find(client.listener, &RequestInfo { path, ..info });
-        other.is_some_and(|(_, other)| other.denied || (other.restricts_access() && !other.shares_policies(route)))
-    };
-    if routing.restricts_access && readings(&canonical, prefix_len).iter().any(is_restricted) {
-        let message = "the path is another spelling of a restricted path";
-        return Ok(local_response(&mut guard, StatusCode::FORBIDDEN, message));
-    }
-
     drop(routing);
 
     let mut decision = None;
@@ -134,18 +83,13 @@ pub async fn handle_request(
         None => cleaned.clone(),
     };
 
-    let exchange = Exchange { worker: &worker, client: &client, live: &active, route, decision };
+    let exchange = Exchange { worker: &worker, client: &client, active: &active, route, decision };
     let mut response = if let Some((status, message)) = decision.and_then(|decision| decision.response) {
         local_response(&mut guard, status, message)
     } else if let Some(redirect) = &route.redirect {
         let port = client.listener.port;
         let location = redirect.location(client.scheme, info.host, port, raw_path, matched(), info.query);
-        let mut response = local_response(&mut guard, redirect.status, "");
-        if let Ok(location) = HeaderValue::try_from(location) {
-            response.headers_mut().insert(header::LOCATION, location);
-        }
-        HeaderChange::apply(&route.response_headers, response.headers_mut());
-        response
+        redirect_response(&mut guard, route, redirect.status, location)
     } else if matches!(route.rewrite.path, Some(PathChange::Regex(_)))
         && path.as_deref().is_some_and(has_parent_segment)
     {
@@ -186,6 +130,22 @@ fn local_response(
     response
 }
 
+fn redirect_response(
+    guard: &mut Option<RequestGuard>,
+    route: &Route,
+    status: StatusCode,
+    location: String,
+) -> Response<ResponseBody> {
+    let mut response = local_response(guard, status, "");
+
+    if let Ok(location) = HeaderValue::try_from(location) {
+        response.headers_mut().insert(header::LOCATION, location);
+    }
+    HeaderChange::apply(&route.response_headers, response.headers_mut());
+
+    response
+}
+
 fn failure_response(guard: &mut Option<RequestGuard>, failure: ForwardError) -> Response<ResponseBody> {
     let (status, message) = match failure {
         ForwardError::NoEndpoints => (StatusCode::SERVICE_UNAVAILABLE, "the Service has no ready endpoints"),
@@ -200,7 +160,7 @@ fn failure_response(guard: &mut Option<RequestGuard>, failure: ForwardError) -> 
 struct Exchange<'a> {
     worker: &'a Arc<Worker>,
     client: &'a Arc<Client>,
-    live: &'a ActiveRoute,
+    active: &'a ActiveRoute,
     route: &'a Route,
     decision: Option<&'a Decision>,
 }
@@ -220,7 +180,7 @@ impl Exchange<'_> {
         let Some(chosen) = choose_weighted(&self.route.backends) else {
             return local_response(guard, self.unresolved_status(), "the route has no backend");
         };
-        let Some(pool) = chosen.backend.and_then(|backend| self.live.pool(backend)) else {
+        let Some(pool) = chosen.backend.and_then(|backend| self.active.pool(backend)) else {
             let message = match self.route.name.starts_with("Ingress") {
                 true => "Service or port not found",
                 false => "the route's backend cannot be used: see its status",
@@ -231,7 +191,8 @@ impl Exchange<'_> {
         let upgrade = tunnel::upgrade(request.headers());
         let upgrade = upgrade.map(|protocol| (protocol, hyper::upgrade::on(&mut request)));
         let grpc = headers::is_grpc(request.headers());
-        let http2 = upgrade.is_none() && (grpc || pool.backend().protocol == Protocol::H2c);
+        let needs_http2 = upgrade.is_none() && (grpc || pool.backend().protocol == Protocol::H2c);
+        let version = if needs_http2 { HttpVersion::Http2 } else { HttpVersion::Http1 };
 
         let (mut parts, body) = request.into_parts();
         let may_repeat = is_idempotent(&parts.method) || !self.route.mirrors.is_empty();
@@ -240,8 +201,8 @@ impl Exchange<'_> {
             Err(_) => return failure_response(guard, ForwardError::InvalidBody),
         };
 
-        headers::prepare_request(&mut parts, self.client, self.worker.shared.behind_proxy, http2);
-        let mut options = ForwardOptions::new(http2, self.route.attempt_timeout);
+        headers::prepare_request(&mut parts, self.client, self.worker.shared.behind_proxy, version);
+        let mut options = ForwardOptions::new(version, self.route.attempt_timeout);
         if let (Some(policies), Some(decision)) = (&self.route.policies, self.decision) {
             options.timeouts = policies.timeouts;
             options.preference = decision.preference;
@@ -258,15 +219,11 @@ impl Exchange<'_> {
         HeaderChange::apply(&self.route.request_headers, &mut parts.headers);
         HeaderChange::apply(&chosen.request_headers, &mut parts.headers);
 
-        if headers::set_uri(&mut parts, path.as_deref(), http2).is_err() {
+        if headers::set_uri(&mut parts, path.as_deref(), version).is_err() {
             return local_response(guard, StatusCode::BAD_REQUEST, "the rewritten path is too long or not valid");
         }
-        if http2 && pool.backend().tls.is_some() {
+        if needs_http2 && pool.backend().tls.is_some() {
             headers::set_https_scheme(&mut parts);
-        }
-        if !http2 && matches!(&body, RequestBody::Stream(body, ..) if body.size_hint().exact().is_none()) {
-            // Overrides a `Content-Length` that a filter has set.
-            parts.headers.insert(header::TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
         }
 
         let mut request = Request::from_parts(parts, body);
@@ -275,7 +232,7 @@ impl Exchange<'_> {
             return opened.unwrap_or_else(|failure| failure_response(guard, failure));
         }
 
-        self.mirror(&request, http2);
+        self.mirror(&request, version);
         match forward(self.worker, pool, &mut request, options).await {
             Ok(reply) => self.build_response(reply, chosen, guard),
             Err(failure) => failure_response(guard, failure),
@@ -325,13 +282,13 @@ impl Exchange<'_> {
 
     /// Sends copies of the request to the mirror backends. Skipped for streamed bodies, and when too many copies are in
     /// flight.
-    fn mirror(&self, request: &Request<RequestBody>, http2: bool) {
+    fn mirror(&self, request: &Request<RequestBody>, version: HttpVersion) {
         let RequestBody::Buffered(body) = request.body() else { return };
         let mirrors = self.route.mirrors.iter();
         let sampled = mirrors.filter(|mirror| rand::random_range(0..mirror.denominator.max(1)) < mirror.numerator);
-        for pool in sampled.filter_map(|mirror| self.live.pool(mirror.backend)) {
+        for pool in sampled.filter_map(|mirror| self.active.pool(mirror.backend)) {
             let shared = &self.worker.shared;
-            let permit = if self.live.is_tenant {
+            let permit = if self.active.is_tenant {
                 shared.tenant_slots.acquire(self.route.namespace(), shared.routing().table.budget.requests)
             } else {
                 shared.mirror_slots.acquire(self.route.namespace(), MAX_MIRRORED_REQUESTS)
@@ -342,7 +299,7 @@ impl Exchange<'_> {
             let worker = Arc::clone(self.worker);
             let pool = Arc::clone(pool);
             tokio::spawn(async move {
-                let _ = forward(&worker, &pool, &mut copy, ForwardOptions::new(http2, None)).await;
+                let _ = forward(&worker, &pool, &mut copy, ForwardOptions::new(version, None)).await;
                 drop(permit);
             });
         }

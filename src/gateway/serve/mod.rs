@@ -4,6 +4,7 @@
 //! never changes threads.
 
 mod access_log;
+mod admission;
 mod backend_tls;
 mod batching;
 mod body;
@@ -11,6 +12,7 @@ mod client;
 mod connection;
 mod forward;
 mod handler;
+mod header_list;
 mod headers;
 mod hop_limit;
 mod http1;

@@ -4,6 +4,7 @@ use super::containers::{ContainerInstance, Describe};
 use super::files::{self, Progress};
 use crate::host::HostLogs;
 use crate::model::{ContainerSource, LogReader, Source, StreamId, StreamInfo};
+use raftsman_sys::WatchDescriptor;
 use raftsman_sys::{Inotify, InotifyEvent};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs;
@@ -36,7 +37,7 @@ pub(super) struct Tailer {
     root: PathBuf,
     describe: Describe,
     inotify: Option<Arc<Inotify>>,
-    watches: HashMap<i32, PathBuf>,
+    watches: HashMap<WatchDescriptor, PathBuf>,
     files: BTreeMap<PathBuf, Log>,
     /// Files that may have unread lines.
     pending: BTreeSet<PathBuf>,
@@ -259,7 +260,7 @@ impl Tailer {
         let store = &self.logs.store;
         let cursor = log.id.as_ref().and_then(|id| store.cursor(id));
         let (batch, has_more) = match files::read_next(path, cursor, &mut self.buffer)? {
-            Progress::Read(batch, has_more) => (batch, has_more),
+            Progress::Read { batch, has_more } => (batch, has_more),
             Progress::Again => return Ok(true),
             Progress::UpToDate => return Ok(false),
         };

@@ -1,17 +1,15 @@
 //! Disaster recovery: forms a single-voter cluster from this host's data directory.
 
-use crate::serve::own_store;
-use crate::{MasterError, Pems};
+use crate::MasterError;
+use crate::store_config::store_config;
 use raftsman_config::HostConfig;
+use raftsman_pki::Pems;
+use raftsman_store::LostVoter;
 use raftsman_store::RecoveryPlan;
 use std::fmt::Write as _;
 
 /// A planned recovery that has not been executed yet.
 pub struct Recovery(raftsman_store::Recovery);
-
-fn store_error(error: raftsman_state::store::StoreError) -> MasterError {
-    MasterError::Store(error.to_string())
-}
 
 impl Recovery {
     /// Inspects the data directory and the other members without changing anything.
@@ -20,7 +18,9 @@ impl Recovery {
     /// The master is running, the directory is empty, or the cluster still has quorum.
     pub async fn plan(config: &HostConfig) -> Result<Self, MasterError> {
         let pems = Pems::read(&config.pki)?;
-        raftsman_store::Recovery::plan(&own_store(config, &pems)?).await.map(Self).map_err(store_error)
+        let store = store_config(config, pems.into())?;
+
+        raftsman_store::Recovery::plan(&store).await.map(Self).map_err(MasterError::Store)
     }
 
     /// Describes the plan and the possible data loss for the user.
@@ -37,7 +37,7 @@ impl Recovery {
             self.close().await?;
             return Err(error);
         }
-        self.0.execute().await.map_err(store_error)
+        self.0.execute().await.map_err(MasterError::Store)
     }
 
     /// Closes the store without recovering.
@@ -45,7 +45,7 @@ impl Recovery {
     /// # Errors
     /// Disk I/O fails.
     pub async fn close(self) -> Result<(), MasterError> {
-        self.0.close().await.map_err(store_error)
+        self.0.close().await.map_err(MasterError::Store)
     }
 }
 
@@ -54,16 +54,16 @@ fn require_others_stopped(plan: &RecoveryPlan) -> Result<(), MasterError> {
     if plan.reachable.is_empty() {
         return Ok(());
     }
-    let running = plan.reachable.join(", ");
-    Err(MasterError::Server(format!(
-        "nothing was changed: stop the masters that still run ({running}), then recover again"
-    )))
+    Err(MasterError::MastersRunning { running: plan.reachable.clone() })
 }
 
 fn describe(plan: &RecoveryPlan) -> String {
     let mut text = String::new();
-    let removed: Vec<String> =
-        plan.lost_voters.iter().map(|(id, name, address)| format!("{name} (member {id}, {address})")).collect();
+    let removed: Vec<String> = plan
+        .lost_voters
+        .iter()
+        .map(|LostVoter { id, name, address }| format!("{name} (member {id}, {address})"))
+        .collect();
 
     // Writing into a string does not fail.
     let _ = writeln!(
@@ -120,7 +120,7 @@ mod tests {
         let off = "make sure that they are off";
         let plan = RecoveryPlan { member: 1, name: "m1".into(), ..RecoveryPlan::default() };
         assert!(!describe(&plan).contains(off), "there are no other voters");
-        let removed = vec![(2, "m2".to_owned(), "10.0.0.2:6444".to_owned())];
+        let removed = vec![LostVoter { id: 2, name: "m2".into(), address: "10.0.0.2:6444".into() }];
         let text = describe(&RecoveryPlan { lost_voters: removed, ..plan });
         assert!(text.contains("m2 (member 2, 10.0.0.2:6444)") && text.contains(off), "{text}");
     }

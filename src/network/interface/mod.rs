@@ -14,11 +14,14 @@ pub use desired::{
     Affinity, ClusterHosts, Endpoint, FamilyNetwork, HostPort, NodeNetwork, PeerNode, PodInterface, Protocol,
     ServiceEntry, ServiceKey, ServicePort, ServiceUpdate,
 };
-pub use error::NetworkError;
+pub use error::{
+    BackendError, Blockage, ControlError, DroppedTraffic, KernelError, MissingFeature, NetworkError, PathError,
+    ResolverError, UnreachableNode,
+};
 pub use external_dns::{CacheLimits, ExternalDnsConfig};
 pub use family::{IpFamily, octets};
 pub use federation::{RemoteCluster, RemoteClusters, RemoteHealth};
-pub use network::Network;
+pub use network::{Network, PodAddresses};
 pub use path_test::PathTest;
 pub use policy::PolicyUpdate;
 pub use vip::{ConnectionEvent, SendFrame, SharedAddresses, TcpConnection, VirtualAddress};

@@ -11,8 +11,8 @@ use crate::federation::{FederationTunnel, TunnelRules};
 use crate::firewall::Chain;
 use crate::guard::Guard;
 use crate::interface::{
-    ClusterHosts, HostPort, Network, NetworkError, NodeNetwork, PeerNode, PodInterface, PolicyUpdate, RemoteClusters,
-    RemoteHealth, ServiceUpdate,
+    ClusterHosts, HostPort, MissingFeature, Network, NetworkError, NodeNetwork, PeerNode, PodAddresses, PodInterface,
+    PolicyUpdate, RemoteClusters, RemoteHealth, ServiceUpdate,
 };
 use crate::links::pods::{self, AttachedPod, Uplink};
 use crate::links::{Ipam, Namespace, PodRouting, RouteConn, address_of, host};
@@ -93,6 +93,25 @@ struct PodNetworkState {
     pod_ips: Option<BTreeMap<String, Vec<IpAddr>>>,
 }
 
+/// One netfilter socket for each owner of tables. A pair is for IPv4 and IPv6.
+struct TableSockets {
+    services: [NftSocket; 2],
+    policies: [NftSocket; 2],
+    federation: NftSocket,
+    guard: NftSocket,
+}
+
+impl TableSockets {
+    fn open() -> std::io::Result<Self> {
+        Ok(Self {
+            services: [NftSocket::open()?, NftSocket::open()?],
+            policies: [NftSocket::open()?, NftSocket::open()?],
+            federation: NftSocket::open()?,
+            guard: NftSocket::open()?,
+        })
+    }
+}
+
 impl LinuxNetwork {
     /// Opens the netlink sockets and checks kernel support. Changes nothing.
     ///
@@ -112,15 +131,8 @@ impl LinuxNetwork {
 
         let namespace = Namespace::new(config.netns);
         let host = RouteConn::open(&namespace).await?;
-        let sockets = namespace.run(|| {
-            let both = || -> std::io::Result<[NftSocket; 2]> { Ok([NftSocket::open()?, NftSocket::open()?]) };
-            let all = both().and_then(|services| Ok((services, both()?, both()?)));
-            all.map_err(|e| NetworkError::Unsupported {
-                what: "netfilter netlink".to_owned(),
-                hint: format!("boot a kernel with CONFIG_NETFILTER_NETLINK, and run as root ({e})"),
-            })
-        });
-        let (services, policies, [federation, guard]) = sockets.await?;
+        let open_sockets = || Ok(TableSockets::open().map_err(MissingFeature::NetfilterNetlink)?);
+        let TableSockets { services, policies, federation, guard } = namespace.run(open_sockets).await?;
 
         let nftables = services.iter().chain(&policies).chain([&federation, &guard]).map(NftSocket::port).collect();
         let own_ports = OwnPorts { routes: host.port(), nftables };
@@ -166,10 +178,9 @@ impl LinuxNetwork {
     ) -> Result<T, NetworkError> {
         let mut tables = Arc::clone(&self.tables).lock_owned().await;
         let work = move || (work(&mut tables), tables.start_half_open_cleanup());
-        let (result, needs_cleanup) = tokio::task::spawn_blocking(work).await.map_err(|e| NetworkError::Kernel {
-            what: "change of the nf_tables table".to_owned(),
-            reason: e.to_string(),
-        })?;
+        let (result, needs_cleanup) = tokio::task::spawn_blocking(work)
+            .await
+            .map_err(|error| NetworkError::kernel("change of the nf_tables table", error))?;
 
         if needs_cleanup {
             task::spawn(clean_up_half_open_flows(Arc::clone(&self.tables)));
@@ -221,9 +232,9 @@ impl PodNetworkState {
         Ok(())
     }
 
-    fn configured(&mut self) -> Result<(&RouteConn, Uplink, &mut Vec<Ipam>), NetworkError> {
-        let unconfigured = || NetworkError::Invalid("the node's network is not configured yet".to_owned());
-        Ok((&self.host, self.uplink.clone().ok_or_else(unconfigured)?, &mut self.ipams))
+    /// Fails until the node is configured.
+    fn uplink(&self) -> Result<Uplink, NetworkError> {
+        self.uplink.clone().ok_or(NetworkError::NotConfigured)
     }
 }
 
@@ -293,7 +304,7 @@ impl Network for LinuxNetwork {
     async fn set_peers(&self, peers: &[PeerNode]) -> Result<(), NetworkError> {
         let mut pods = self.pods.lock().await;
         pods.peers = Some(peers.to_vec());
-        pods.configured()?;
+        pods.uplink()?;
         pods.sync_peers(&self.namespace, &self.prefix).await?;
         self.guard_vxlan_port(pods.routing.vxlan_port()).await
     }
@@ -315,11 +326,10 @@ impl Network for LinuxNetwork {
 
         // Taken out of the cache, and restored only on success.
         let mut all = pods.pod_ips.take().unwrap_or_default();
-        let (conn, uplink, ipams) = pods.configured()?;
+        let uplink = pods.uplink()?;
+        let PodNetworkState { host: conn, ipams, .. } = &mut *pods;
         if self.namespace.is_at(&pod.netns).await? {
-            let uid = &pod.uid;
-            let path = pod.netns.display();
-            return Err(NetworkError::Invalid(format!("pod {uid}: {path} is the host's own network namespace")));
+            return Err(NetworkError::HostNamespace { uid: pod.uid.clone(), path: pod.netns.clone() });
         }
 
         let mut previous = pod.previous.clone();
@@ -390,11 +400,12 @@ impl Network for LinuxNetwork {
         released
     }
 
-    async fn attached(&self) -> Result<Vec<(String, Vec<IpAddr>)>, NetworkError> {
+    async fn attached(&self) -> Result<Vec<PodAddresses>, NetworkError> {
         let pods = self.pods.lock().await;
         let (attached, _) = pods::list(&pods.host, &self.prefix).await?;
-        let pods = attached.into_iter().filter(|a| !a.uid.starts_with(PROBE_UID_PREFIX));
-        Ok(pods.map(|a| (a.uid, a.ips)).collect())
+
+        let without_probes = attached.into_iter().filter(|pod| !pod.uid.starts_with(PROBE_UID_PREFIX));
+        Ok(without_probes.map(|pod| PodAddresses { uid: pod.uid, ips: pod.ips }).collect())
     }
 
     async fn set_services(&self, services: ServiceUpdate) -> Result<(), NetworkError> {
@@ -424,7 +435,7 @@ impl Network for LinuxNetwork {
 
     async fn verify(&self) -> Result<(), NetworkError> {
         let mut errors = Vec::new();
-        let mut record_error = |result: Result<(), NetworkError>| errors.extend(result.err().map(|e| e.to_string()));
+        let mut record_error = |result: Result<(), NetworkError>| errors.extend(result.err());
 
         let is_modified = self.monitor.take_tables_modified();
         if is_modified {
@@ -442,13 +453,14 @@ impl Network for LinuxNetwork {
             record_error(pods.sync_remote_clusters(&self.namespace).await.map(drop));
         }
 
-        let families = pods.configured()?.1.families;
+        let families = pods.uplink()?.families;
         match host::configure(&pods.host, &self.namespace, &families).await {
             Ok(link) => record_error(pods.prepare(&self.namespace, &self.prefix, &link, &families).await),
             Err(error) => record_error(Err(error)),
         }
 
-        let (conn, uplink, _) = pods.configured()?;
+        let uplink = pods.uplink()?;
+        let conn = &pods.host;
         let routed: BTreeSet<_> = conn
             .routes()
             .await?
@@ -467,7 +479,7 @@ impl Network for LinuxNetwork {
         record_error(pods.sync_peers(&self.namespace, &self.prefix).await);
         // Refresh the cache from the kernel, in case of external changes.
         pods.pod_ips = Some(all.into_iter().map(|attached| (attached.uid, attached.ips)).collect());
-        host::join_errors(errors, "verification of the node's network")
+        NetworkError::combine("verification of the node's network", errors)
     }
 
     async fn changed_externally(&self) {
@@ -488,7 +500,7 @@ impl Network for LinuxNetwork {
 
     async fn teardown(&self) -> Result<(), NetworkError> {
         let mut errors = Vec::new();
-        let mut record_error = |result: Result<(), NetworkError>| errors.extend(result.err().map(|e| e.to_string()));
+        let mut record_error = |result: Result<(), NetworkError>| errors.extend(result.err());
 
         record_error(self.resolver.stop().await);
         record_error(self.revoke_firewall_exceptions().await);
@@ -517,6 +529,6 @@ impl Network for LinuxNetwork {
         pods.pod_ips = None;
         pods.applied_mtu = None;
 
-        host::join_errors(errors, "teardown of the node's network")
+        NetworkError::combine("teardown of the node's network", errors)
     }
 }

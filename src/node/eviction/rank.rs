@@ -1,10 +1,12 @@
 //! Ranks pods for eviction.
+//!
+//! Mirrors Kubernetes' `pkg/kubelet/eviction/helpers.go`.
 
-use super::signal::Signal;
 use super::thresholds::Shortage;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_api::pod::{Resources, requests};
 use raftsman_apimachinery::quantity::Quantity;
+use raftsman_node_host::pressure::Signal;
 use std::cmp::Reverse;
 use std::sync::Arc;
 

@@ -1,8 +1,7 @@
 //! Builds the Node object that the agent reports at startup and on changes. No I/O.
+//!
+//! Mirrors Kubernetes' `pkg/kubelet/nodestatus/setters.go`.
 
-use super::MachineInfo;
-use crate::spec::huge_pages::resource_name;
-use crate::time::to_meta_time;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{
     ContainerImage, DaemonEndpoint, Node, NodeAddress, NodeCondition, NodeDaemonEndpoints, NodeFeatures,
@@ -15,6 +14,9 @@ use raftsman_api::load_balancer::ANNOUNCER_ANNOTATION;
 use raftsman_api::version::GIT_VERSION as VERSION;
 use raftsman_apimachinery::quantity::Quantity as Amount;
 use raftsman_config::{CERTIFICATE_EXPIRY_ANNOTATION, HostConfig, KubeletConfig, Threshold};
+use raftsman_node_host::MachineInfo;
+use raftsman_node_objects::pod::huge_pages::resource_name;
+use raftsman_node_objects::time::to_meta_time;
 use raftsman_runtime::interface::ImageInfo;
 use std::collections::BTreeMap;
 
@@ -86,24 +88,45 @@ fn handlers(machine: &MachineInfo, kubelet: &KubeletConfig) -> Vec<NodeRuntimeHa
     [""].into_iter().chain(kubelet.handlers()).map(handler).collect()
 }
 
-pub(super) fn condition(kind: &str, is_true: bool, reason: &str, message: &str, since: Timestamp) -> NodeCondition {
+#[derive(Clone, Copy)]
+pub(super) enum ConditionStatus {
+    True,
+    False,
+}
+
+impl ConditionStatus {
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::True => "True",
+            Self::False => "False",
+        }
+    }
+}
+
+pub(super) fn condition(
+    kind: &str,
+    status: ConditionStatus,
+    reason: &str,
+    message: &str,
+    since: Timestamp,
+) -> NodeCondition {
     NodeCondition {
         last_heartbeat_time: Some(to_meta_time(since)),
         last_transition_time: Some(to_meta_time(since)),
         message: Some(message.to_owned()),
         reason: Some(reason.to_owned()),
-        status: if is_true { "True" } else { "False" }.to_owned(),
+        status: status.as_str().to_owned(),
         type_: kind.to_owned(),
     }
 }
 
 fn ready_condition(network: Result<(), Option<&str>>, since: Timestamp) -> NodeCondition {
     let Err(problem) = network else {
-        return condition("Ready", true, "KubeletReady", "the agent is posting ready status", since);
+        return condition("Ready", ConditionStatus::True, "KubeletReady", "the agent is posting ready status", since);
     };
     let problem = problem.unwrap_or("the agent is starting, or the node has no podCIDR yet");
     let message = format!("container runtime network not ready: {problem}");
-    condition("Ready", false, "KubeletNotReady", &message, since)
+    condition("Ready", ConditionStatus::False, "KubeletNotReady", &message, since)
 }
 
 /// The masters apply the taints only when they create the Node.
@@ -126,20 +149,11 @@ fn registration_spec(config: &HostConfig) -> Option<NodeSpec> {
     (spec != NodeSpec::default()).then_some(spec)
 }
 
-/// Builds the Node object.
-/// - `fencing`: the agent's fencing policy.
-/// - `network`: `Ok` once the network is configured, otherwise the error, if there is one.
-/// - `since`: when `network` last changed.
-/// - `certificate_expiry`: when the host certificate expires.
-pub fn build_node(
+fn node_annotations(
     config: &HostConfig,
-    machine: &MachineInfo,
     fencing: FencingPolicy,
-    images: &[ImageInfo],
-    network: Result<(), Option<&str>>,
-    since: Timestamp,
     certificate_expiry: Option<Timestamp>,
-) -> Node {
+) -> BTreeMap<String, String> {
     let mut annotations = BTreeMap::from([
         (ANNOTATION.to_owned(), fencing.annotation_value().to_owned()),
         (DEADLINE_ANNOTATION.to_owned(), fencing.deadline.as_secs().to_string()),
@@ -150,6 +164,10 @@ pub fn build_node(
         annotations.insert(PROVIDED_IP_ANNOTATION.to_owned(), config.addresses().to_string());
     }
 
+    annotations
+}
+
+fn node_labels(config: &HostConfig, machine: &MachineInfo) -> BTreeMap<String, String> {
     let mut labels = config.node_labels.clone();
     if config.has_role(raftsman_config::Role::Master) {
         labels.entry("node-role.kubernetes.io/control-plane".to_owned()).or_default();
@@ -164,56 +182,103 @@ pub fn build_node(
         labels.insert(key.to_owned(), value.to_owned());
     }
 
+    labels
+}
+
+fn node_addresses(config: &HostConfig) -> Vec<NodeAddress> {
+    let address = |kind: &str, address: String| NodeAddress { address, type_: kind.to_owned() };
+
+    config
+        .addresses()
+        .iter()
+        .map(|ip| address("InternalIP", ip.to_string()))
+        .chain([address("Hostname", config.name.clone())])
+        .collect()
+}
+
+fn node_conditions(network: Result<(), Option<&str>>, since: Timestamp) -> Vec<NodeCondition> {
+    vec![
+        condition(
+            "MemoryPressure",
+            ConditionStatus::False,
+            "KubeletHasSufficientMemory",
+            "the node has sufficient memory available",
+            since,
+        ),
+        condition(
+            "DiskPressure",
+            ConditionStatus::False,
+            "KubeletHasNoDiskPressure",
+            "the node has no disk pressure",
+            since,
+        ),
+        condition(
+            "PIDPressure",
+            ConditionStatus::False,
+            "KubeletHasSufficientPID",
+            "the node has sufficient PID available",
+            since,
+        ),
+        ready_condition(network, since),
+    ]
+}
+
+fn largest_images(images: &[ImageInfo]) -> Vec<ContainerImage> {
     let mut images: Vec<&ImageInfo> = images.iter().collect();
     images.sort_by_key(|image| (std::cmp::Reverse(image.size), image.id.clone()));
-    let images = images.into_iter().take(MAX_IMAGES).map(|image| ContainerImage {
-        names: Some(image.names.iter().take(MAX_NAMES_PER_IMAGE).cloned().collect()),
-        size_bytes: Some(i64::try_from(image.size).unwrap_or(i64::MAX)),
-    });
 
-    let address = |kind: &str, address: String| NodeAddress { address, type_: kind.to_owned() };
+    images
+        .into_iter()
+        .take(MAX_IMAGES)
+        .map(|image| ContainerImage {
+            names: Some(image.names.iter().take(MAX_NAMES_PER_IMAGE).cloned().collect()),
+            size_bytes: Some(i64::try_from(image.size).unwrap_or(i64::MAX)),
+        })
+        .collect()
+}
+
+fn system_info(machine: &MachineInfo) -> NodeSystemInfo {
+    NodeSystemInfo {
+        architecture: machine.arch.clone(),
+        boot_id: machine.boot_id.clone(),
+        container_runtime_version: format!("raftsman://{}", raftsman_util::version::current()),
+        kernel_version: machine.kernel.clone(),
+        kube_proxy_version: VERSION.to_owned(),
+        kubelet_version: VERSION.to_owned(),
+        machine_id: machine.machine_id.clone(),
+        operating_system: "linux".to_owned(),
+        os_image: machine.os_image.clone(),
+        system_uuid: machine.system_uuid.clone(),
+        ..NodeSystemInfo::default()
+    }
+}
+
+/// Builds the Node object.
+/// - `fencing`: the agent's fencing policy.
+/// - `network`: `Ok` once the network is configured, otherwise the error, if there is one.
+/// - `since`: when `network` last changed.
+/// - `certificate_expiry`: when the host certificate expires.
+pub fn build_node(
+    config: &HostConfig,
+    machine: &MachineInfo,
+    fencing: FencingPolicy,
+    images: &[ImageInfo],
+    network: Result<(), Option<&str>>,
+    since: Timestamp,
+    certificate_expiry: Option<Timestamp>,
+) -> Node {
     let status = NodeStatus {
-        addresses: Some(
-            config
-                .addresses()
-                .iter()
-                .map(|ip| address("InternalIP", ip.to_string()))
-                .chain([address("Hostname", config.name.clone())])
-                .collect(),
-        ),
+        addresses: Some(node_addresses(config)),
         allocatable: Some(allocatable(machine, &config.kubelet)),
         capacity: Some(node_capacity(machine, &config.kubelet)),
-        conditions: Some(vec![
-            condition(
-                "MemoryPressure",
-                false,
-                "KubeletHasSufficientMemory",
-                "the node has sufficient memory available",
-                since,
-            ),
-            condition("DiskPressure", false, "KubeletHasNoDiskPressure", "the node has no disk pressure", since),
-            condition("PIDPressure", false, "KubeletHasSufficientPID", "the node has sufficient PID available", since),
-            ready_condition(network, since),
-        ]),
+        conditions: Some(node_conditions(network, since)),
         // Masters and nodes dial this port for gRPC. It also serves the kubelet API.
         daemon_endpoints: Some(NodeDaemonEndpoints {
             kubelet_endpoint: Some(DaemonEndpoint { port: i32::from(config.ports.node) }),
         }),
         features: Some(NodeFeatures { supplemental_groups_policy: Some(true) }),
-        images: Some(images.collect()),
-        node_info: Some(NodeSystemInfo {
-            architecture: machine.arch.clone(),
-            boot_id: machine.boot_id.clone(),
-            container_runtime_version: format!("raftsman://{}", raftsman_util::version::current()),
-            kernel_version: machine.kernel.clone(),
-            kube_proxy_version: VERSION.to_owned(),
-            kubelet_version: VERSION.to_owned(),
-            machine_id: machine.machine_id.clone(),
-            operating_system: "linux".to_owned(),
-            os_image: machine.os_image.clone(),
-            system_uuid: machine.system_uuid.clone(),
-            ..NodeSystemInfo::default()
-        }),
+        images: Some(largest_images(images)),
+        node_info: Some(system_info(machine)),
         runtime_handlers: Some(handlers(machine, &config.kubelet)),
         ..NodeStatus::default()
     };
@@ -221,8 +286,8 @@ pub fn build_node(
     Node {
         metadata: ObjectMeta {
             name: Some(config.name.clone()),
-            labels: Some(labels),
-            annotations: Some(annotations),
+            labels: Some(node_labels(config, machine)),
+            annotations: Some(node_annotations(config, fencing, certificate_expiry)),
             ..ObjectMeta::default()
         },
         spec: registration_spec(config),

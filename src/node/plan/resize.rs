@@ -1,10 +1,9 @@
 //! In-place pod resize: brings the limits of running containers in line with the pod's allocation.
 
-use super::container::{ContainerKind, Containers};
 use super::planner::emit_event;
 use super::{EventMessage, PendingResize, Plan, PlanInput, PodAction};
-use crate::spec::resources;
 use k8s_openapi::api::core::v1::{Container, PodCondition, ResourceRequirements};
+use raftsman_node_objects::pod::{ContainerKind, Containers, resources};
 use raftsman_runtime::interface::{ContainerPhase, ContainerStatus, Limits, PodSize, Resize};
 use std::collections::BTreeMap;
 
@@ -76,7 +75,7 @@ fn pending_resize(input: &PlanInput<'_>) -> Option<Resize> {
     }
 
     let current = input.observed?.spec.size();
-    let (cpu_shares, cpu_quota, memory) = resources::pod_limits(input.pod);
+    let resources::PodLimits { cpu_shares, cpu_quota, memory } = resources::pod_limits(input.pod);
     let requested = PodSize { cpu_shares, cpu_quota, memory };
 
     // Containers that have yet to restart keep their old limits, so the pod must not shrink yet.

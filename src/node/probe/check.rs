@@ -1,10 +1,13 @@
 //! Runs a single probe or lifecycle hook.
+//!
+//! Mirrors Kubernetes' `pkg/kubelet/prober/prober.go`.
 
 use super::dial::DialError;
+use super::error::GetError;
 use super::http::{GetRequest, PROBE_USER_AGENT, TlsVerification, fetch, probe};
 use super::{ProbeResult, ProbeTarget, dial, grpc};
 use bytes::Bytes;
-use raftsman_runtime::interface::{AttachIo, ExecRequest, Pods, RuntimeError};
+use raftsman_runtime::interface::{AttachIo, ExecRequest, Pods};
 use std::net::{IpAddr, SocketAddr};
 use tokio::sync::mpsc;
 
@@ -16,6 +19,8 @@ const HOOK_USER_AGENT: &str = "kube-lifecycle/1.36";
 pub enum CheckError {
     #[error(transparent)]
     Dial(#[from] DialError),
+    #[error(transparent)]
+    Get(#[from] GetError),
     #[error("not an HTTP target")]
     NotHttp,
     /// A hook's action failed, with this output or message.
@@ -61,7 +66,7 @@ pub async fn run_hook(
 ) -> Result<(), CheckError> {
     if let ProbeTarget::Http { .. } = target {
         let request = GetRequest { user_agent: HOOK_USER_AGENT, ..http_request(pod_ip, target).await? };
-        return fetch(request).await.map(drop).map_err(CheckError::HookFailed);
+        return fetch(request).await.map(drop).map_err(CheckError::Get);
     }
 
     match check(pods, uid, container, pod_ip, target).await {
@@ -131,7 +136,7 @@ async fn exec(pods: &dyn Pods, uid: &str, container: &str, command: &[String]) -
         Ok(0) => ProbeResult::Success,
         Ok(code) if text.is_empty() => ProbeResult::Failure(format!("command exited with code {code}")),
         Ok(_) => ProbeResult::Failure(text),
-        Err(RuntimeError::Transient(error)) => ProbeResult::Error(error),
+        Err(error) if error.is_transient() => ProbeResult::Error(error.to_string()),
         Err(error) => ProbeResult::Failure(error.to_string()),
     }
 }

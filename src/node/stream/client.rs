@@ -7,11 +7,13 @@ use super::outbox::Outbox;
 use super::session::{SessionContext, SessionEnd, run_session};
 use super::tunnel::TunnelRequests;
 use crate::fencing::{LeaseEpoch, LeaseState};
-use crate::metrics::OperationMetrics;
 use hyper_util::rt::TokioIo;
 use parking_lot::RwLock;
 use raftsman_api::heartbeat;
 use raftsman_config::HostConfig;
+use raftsman_node_host::state_dir;
+use raftsman_node_monitoring::metrics::OperationMetrics;
+use raftsman_util::error::error_chain;
 use raftsman_util::panic_guard::try_catch_async;
 use rand::Rng;
 use std::net::SocketAddr;
@@ -68,7 +70,7 @@ impl Client {
             identity,
             cluster_id: config.cluster_id.clone(),
             node: config.name.clone(),
-            lineage: Arc::new(LineageFile::load(&config.data_dir.join("node"))),
+            lineage: Arc::new(LineageFile::load(&state_dir(config))),
             address: config.address,
             masters: masters.collect(),
             outbox: Arc::default(),
@@ -166,13 +168,13 @@ impl Client {
         let start = tokio::time::Instant::now();
         let channel = match self.identity.endpoint(master) {
             Ok(endpoint) => connect_channel(&endpoint).await,
-            Err(error) => Err(error_chain(&error)),
+            Err(error) => Err(ConnectError::Transport(error)),
         };
         if channel.is_err() {
             self.metrics.record_stream_request(master, None, start.elapsed());
         }
 
-        let channel = match channel {
+        let channel = match channel.map_err(|error| error.to_string()) {
             Ok(channel) => channel,
             Err(error) if error.to_lowercase().contains("certificate") => {
                 tracing::warn!(master, error, "TLS handshake with a master failed");
@@ -218,13 +220,22 @@ impl Client {
     }
 }
 
+/// No gRPC connection to another host was established.
+#[derive(Debug, thiserror::Error)]
+pub enum ConnectError {
+    #[error("{}", error_chain(.0))]
+    Transport(#[from] tonic::transport::Error),
+    #[error("the connection was not ready within {:?}", HANDSHAKE_TIMEOUT)]
+    Timeout,
+}
+
 /// Connects with an overall timeout. The connector's own timeout covers only TCP, so a master that is lost during the
 /// TLS handshake would block forever.
-pub(crate) async fn connect_channel(endpoint: &Endpoint) -> Result<Channel, String> {
+pub(crate) async fn connect_channel(endpoint: &Endpoint) -> Result<Channel, ConnectError> {
     match tokio::time::timeout(HANDSHAKE_TIMEOUT, endpoint.connect_with_connector(tower::service_fn(connect_tcp))).await
     {
-        Ok(connected) => connected.map_err(|error| error_chain(&error)),
-        Err(_) => Err(format!("the connection was not ready within {HANDSHAKE_TIMEOUT:?}")),
+        Ok(connected) => connected.map_err(ConnectError::Transport),
+        Err(_) => Err(ConnectError::Timeout),
     }
 }
 
@@ -234,18 +245,6 @@ async fn connect_tcp(uri: Uri) -> std::io::Result<TokioIo<TcpStream>> {
     stream.set_nodelay(true)?;
     raftsman_sys::cap_tcp_rto(stream.as_fd());
     Ok(TokioIo::new(stream))
-}
-
-/// Formats an error with its sources.
-pub(super) fn error_chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(inner) = cause {
-        text.push_str(": ");
-        text.push_str(&inner.to_string());
-        cause = inner.source();
-    }
-    text
 }
 
 #[cfg(test)]
@@ -261,6 +260,6 @@ mod tests {
         let endpoint = Endpoint::new(format!("https://{address}")).unwrap();
         let endpoint = endpoint.tls_config(ClientTlsConfig::new().domain_name("m1")).unwrap();
         let error = connect_channel(&endpoint).await.unwrap_err();
-        assert!(error.contains("not ready within"), "{error}");
+        assert!(matches!(error, ConnectError::Timeout), "{error}");
     }
 }

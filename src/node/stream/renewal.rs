@@ -3,16 +3,16 @@
 //! The request goes to a master's API port, because the peer port rejects an expired certificate in the handshake.
 
 use super::{Client, Identity};
-use crate::metrics::OperationMetrics;
-use crate::object_cache::ObjectCache;
 use bytes::Bytes;
 use http::{Request, StatusCode, header};
 use http_body_util::{BodyExt as _, Full, Limited};
 use parking_lot::RwLock;
 use raftsman_config::{HostConfig, Role};
+use raftsman_node_monitoring::metrics::OperationMetrics;
+use raftsman_node_objects::cache::ObjectCache;
 use raftsman_pki::{
-    CaBundle, CaRecord, CertificateInfo, HostKey, NODE_RENEWAL_PATH, Pems, PkiError, RenewalOrder, RenewalRequest,
-    RenewalResponse, host_client_config,
+    CaBundle, CaRecord, CertificateError, CertificateInfo, HostKey, NODE_RENEWAL_PATH, Pems, PkiError, RenewalOrder,
+    RenewalRequest, RenewalResponse, host_client_config,
 };
 use raftsman_util::{http1, task};
 use rand::seq::SliceRandom as _;
@@ -115,8 +115,7 @@ impl CertificateRenewer {
         let pems = self.identity.credentials().current();
         let wanted = CaBundle::parse(&pems.ca)?.merged(&CaBundle::parse(published)?);
         if !wanted.has_issued(&pems.certificate) {
-            let reason = "it is from none of the CAs that the cluster lists".to_owned();
-            return Err(PkiError::Certificate { subject: "this host".to_owned(), reason });
+            return Err(PkiError::certificate("this host", CertificateError::UnlistedIssuer));
         }
         self.identity.directory.install_ca(&pems, &wanted).await
     }
@@ -130,7 +129,7 @@ impl CertificateRenewer {
         loop {
             let order = orders.borrow_and_update().get(&self.node).cloned();
             let pems = self.identity.credentials().current();
-            let (is_due, is_urgent) = validity(&pems);
+            let RenewalNeed { is_due, is_urgent } = renewal_need(&pems);
 
             let mut delay = CHECK_INTERVAL;
             if is_due || (order.is_some() && order != handled) {
@@ -203,16 +202,22 @@ impl CertificateRenewer {
     }
 }
 
-/// Whether the certificate is due for renewal, and whether masters reject it or are about to.
-fn validity(pems: &Pems) -> (bool, bool) {
+#[derive(Default)]
+struct RenewalNeed {
+    is_due: bool,
+    /// The masters reject the certificate, or are about to.
+    is_urgent: bool,
+}
+
+fn renewal_need(pems: &Pems) -> RenewalNeed {
     let now = jiff::Timestamp::now().as_second();
     match (CertificateInfo::parse(&pems.certificate), CertificateInfo::parse(&pems.ca)) {
         (Ok(own), Ok(ca)) => {
             // One that has expired with the CA is not due by this host's copy of the CA, which masters have extended.
             let is_urgent = own.not_after < now || own.issuer_generation < ca.generation;
-            (is_urgent || own.is_due(&ca, now), is_urgent)
+            RenewalNeed { is_due: is_urgent || own.is_due(&ca, now), is_urgent }
         }
-        _ => (false, false),
+        _ => RenewalNeed::default(),
     }
 }
 

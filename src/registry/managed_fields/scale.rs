@@ -1,4 +1,6 @@
-//! Ownership of the replicas after an update through the `scale` subresource (upstream's `scalehandler.go`).
+//! Ownership of the replicas after an update through the `scale` subresource.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apimachinery/pkg/util/managedfields/scalehandler.go`.
 
 use super::FieldSet;
 use super::compare::Change;
@@ -11,7 +13,7 @@ use serde_json::{Value, json};
 /// Upstream tracks the fields of the Scale, and then translates them. A Scale whose replicas have no manager is not tracked,
 /// and one with zero replicas omits the field.
 pub(super) fn recorded_change(kind: &dyn Strategy, scaled: &Value, entries: &[Entry], change: Change) -> Change {
-    let [path, ..] = kind.scale_paths();
+    let path = kind.scale_paths().spec_replicas;
     let tree = path.rsplit('.').fold(leaf(), |child, name| json!({ format!("f:{name}"): child }));
     let replicas = FieldSet::parse(tree).unwrap_or_default();
 

@@ -1,10 +1,12 @@
 //! The union types of a CRD schema (`JSONSchemaPropsOrArray`, `JSONSchemaPropsOrBool`, `JSONSchemaPropsOrStringArray`).
 //! Protobuf has a field for each variant, while JSON has only the value.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1/marshal.go`.
 
 use super::decode::Decoder;
 use super::encode::Value;
 use super::wire::{Wire, kind, prefix_length, put_bytes, put_tag};
-use super::writer::Writer;
+use super::writer::{Framing, Writer};
 use super::{FieldError, ProtobufError};
 use crate::registry;
 use raftsman_apimachinery::schema::{Field, Shape};
@@ -137,7 +139,7 @@ impl<'de> Visitor<'de> for UnionSeed<'_> {
             1
         };
         put_tag(&mut writer.out, number, kind::BYTES);
-        writer.fields(*index, map, true)?;
+        writer.fields(*index, map, Framing::LengthPrefixed)?;
 
         prefix_length(&mut writer.out, start);
         Ok(())

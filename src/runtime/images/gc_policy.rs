@@ -1,5 +1,7 @@
 //! Image garbage collection policy: as in the kubelet, removes unused images when the disk fills up, least recently
 //! used first.
+//!
+//! Mirrors Kubernetes' pkg/kubelet/images/image_gc_manager.go.
 
 use crate::images::gc::{leased_images, list, sweep};
 use crate::images::layout::Layout;
@@ -111,7 +113,7 @@ fn collect_with(
     // Check before locking, so that a pass with nothing to do blocks no pull.
     while !selected(unused(store)?, policy, disk_space()?, now).is_empty() {
         let layout = store.layout();
-        let _lock = layout.lock("store", true)?;
+        let _lock = layout.lock_exclusive()?;
         let selected: HashSet<String> = selected(unused(store)?, policy, disk_space()?, now).into_iter().collect();
         if selected.is_empty() {
             break;

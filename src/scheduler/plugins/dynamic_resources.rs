@@ -1,5 +1,7 @@
 //! The `DynamicResources` plugin: requires nodes that can satisfy the pod's ResourceClaims, and prefers those that
 //! satisfy earlier alternatives.
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/framework/plugins/dynamicresources/dynamicresources.go`.
 
 use super::{NodeEvaluator, Plugin, PreFilterResult, Reason, Rejection, normalized};
 use crate::devices::{Allocator, PLUGIN_NAME};
@@ -32,7 +34,7 @@ impl Plugin for DynamicResources {
         }
         match Allocator::new(pod, index) {
             Ok(allocator) => PreFilterResult::evaluate(Devices { allocator, results: RefCell::default() }),
-            Err(reason) => PreFilterResult::Unschedulable(reason),
+            Err(error) => PreFilterResult::Unschedulable(error.to_string()),
         }
     }
 

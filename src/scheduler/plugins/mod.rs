@@ -2,6 +2,8 @@
 //!
 //! A plugin's PreFilter runs once per pod with the whole cluster in view, and returns an evaluator for individual
 //! nodes.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/kube-scheduler/framework/interface.go`.
 
 mod balanced_allocation;
 mod dynamic_resources;
@@ -19,7 +21,7 @@ mod volume_limits;
 mod volume_restrictions;
 mod volume_zone;
 
-pub use scoring::{Scoring, Strategy};
+pub use scoring::{Scoring, ShapePoint, Strategy};
 
 use crate::config::PluginArgs;
 use crate::events::ClusterEvent;

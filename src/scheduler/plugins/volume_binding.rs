@@ -1,4 +1,6 @@
 //! The `VolumeBinding` plugin: requires nodes on which the pod's volumes are accessible or can be provisioned.
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/framework/plugins/volumebinding/volume_binding.go` and `binder.go`.
 
 use super::{NodeEvaluator, Plugin, PreFilterResult, Rejection};
 use crate::events::ClusterEvent;
@@ -36,8 +38,8 @@ impl Plugin for VolumeBinding {
         let Some(volumes) = pod.placement.as_ref().map(|placement| &placement.volumes) else {
             return PreFilterResult::Skip;
         };
-        if let Some(reason) = &volumes.error {
-            return PreFilterResult::Unschedulable(reason.clone());
+        if let Some(error) = &volumes.error {
+            return PreFilterResult::Unschedulable(error.to_string());
         }
         if volumes.bound.is_empty() && volumes.supplies.is_empty() {
             return PreFilterResult::Skip;

@@ -1,5 +1,7 @@
 //! The scheduling queue: orders pending pods, backs off failed ones, and requeues unschedulable ones on relevant
 //! events.
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/backend/queue/scheduling_queue.go`.
 
 mod ready;
 mod unschedulable;
@@ -87,6 +89,15 @@ impl Default for SchedulingQueue {
     fn default() -> Self {
         Self::new(QueueConfig::from_config(&Configuration::default()))
     }
+}
+
+/// One of the attempts to schedule a pod.
+#[derive(Debug, Clone, Copy)]
+pub struct Attempt {
+    /// Counts from 1.
+    pub number: u32,
+    /// The time since the pod's first attempt.
+    pub since_first: Duration,
 }
 
 impl SchedulingQueue {
@@ -212,10 +223,12 @@ impl SchedulingQueue {
         self.pods.get(key)
     }
 
-    /// Returns the number of the pod's current attempt, and the time since its first one.
-    pub fn begin_attempt(&mut self, key: &Key, now: Duration) -> Option<(u32, Duration)> {
+    /// `None` if the pod is gated or no longer queued.
+    pub fn begin_attempt(&mut self, key: &Key, now: Duration) -> Option<Attempt> {
         let queued = self.pods.get_mut(key).filter(|queued| !queued.gated)?;
-        Some((queued.attempts + 1, now.saturating_sub(*queued.first_attempt.get_or_insert(now))))
+        let first_attempt = *queued.first_attempt.get_or_insert(now);
+
+        Some(Attempt { number: queued.attempts + 1, since_first: now.saturating_sub(first_attempt) })
     }
 
     pub fn lengths(&self) -> QueueLengths {

@@ -2,10 +2,11 @@
 //! `--force-new-cluster`).
 
 mod epoch;
+mod error;
 mod offline;
 mod recover;
 mod restore;
 
-pub use recover::{Recovery, RecoveryPlan};
+pub use recover::{LostVoter, Recovery, RecoveryPlan};
 pub(crate) use restore::check_complete;
 pub use restore::{RestoreSummary, restore};

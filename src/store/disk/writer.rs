@@ -64,23 +64,30 @@ impl OpenState {
     /// Opens or creates the database, and loads it.
     pub(crate) fn open(directory: &DataDir) -> io::Result<Self> {
         let db = directory.open_state()?;
-        let loaded = load::load(&db, directory.sealer())?;
+        let loaded = load::load(&db, directory.encryptor())?;
         Ok(Self { db, loaded })
     }
 }
 
-/// Starts the writer thread, which exits when every [`Disk`] is dropped.
+pub(crate) struct StartedDisk {
+    pub(crate) disk: Disk,
+    pub(crate) loaded: Loaded,
+    /// The writer thread, which exits when every [`Disk`] is dropped.
+    pub(crate) thread: Worker,
+}
+
+/// Starts the writer thread.
 pub(crate) fn start(
     directory: Arc<DataDir>,
     state: OpenState,
     runner: &Runner,
     alarm: &Alarm,
-) -> io::Result<(Disk, Loaded, Worker)> {
+) -> io::Result<StartedDisk> {
     let OpenState { db, loaded } = state;
 
     let (commands, queue) = mpsc::channel(QUEUE_CAPACITY);
     let checkpointer = Arc::new(Checkpointer::new(directory.clone(), db.maintenance()));
-    let pending = Pending::new(&loaded.state, directory.sealer());
+    let pending = Pending::new(&loaded.state, directory.encryptor());
     let writer = Writer { directory, db: Some(db), pending, checkpointer: checkpointer.clone(), alarm: alarm.clone() };
     let thread = runner.spawn_thread("raft-state", writer.run(queue))?;
 
@@ -91,7 +98,7 @@ pub(crate) fn start(
         alarm: alarm.clone(),
     };
 
-    Ok((disk, loaded, thread))
+    Ok(StartedDisk { disk, loaded, thread })
 }
 
 impl Disk {
@@ -205,7 +212,7 @@ impl Writer {
                         }
 
                         let result = match &mut self.db {
-                            Some(db) if self.pending.can_encrypt() => db.reencrypt(self.directory.sealer(), from),
+                            Some(db) if self.pending.can_encrypt() => db.reencrypt(self.directory.encryptor(), from),
                             Some(_) => Ok(Some(from)),
                             None => Err(io::Error::other("the state database is closed")),
                         };
@@ -254,7 +261,7 @@ impl Writer {
         self.db = None;
         self.directory.swap_state(snapshot)?;
         let OpenState { db, loaded } = OpenState::open(&self.directory)?;
-        self.pending = Pending::new(&loaded.state, self.directory.sealer());
+        self.pending = Pending::new(&loaded.state, self.directory.encryptor());
         *maintenance = db.maintenance();
         drop(maintenance);
         self.db = Some(db);

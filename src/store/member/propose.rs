@@ -28,7 +28,7 @@ impl Core {
         let _in_flight = self.own_write()?;
 
         // Reject early, before any work; the bytes are counted once the transaction is encoded.
-        if self.proposals.available().0 == 0 {
+        if self.proposals.available().requests == 0 {
             return Err(self.overloaded());
         }
 
@@ -91,7 +91,7 @@ impl Core {
 
     /// Gets a transaction applied by any leader, and returns its outcome and log index.
     async fn commit(&self, txn: &Txn, deadline: Instant) -> Result<(Outcome, u64), StoreError> {
-        let bytes = encode_bytes(txn).map_err(|error| StoreError::Storage(error.to_string()))?;
+        let bytes = encode_bytes(txn).map_err(StoreError::storage)?;
         if bytes.len() > MAX_TXN_BYTES {
             return Err(StoreError::TooLarge { bytes: bytes.len(), limit: MAX_TXN_BYTES });
         }

@@ -125,7 +125,7 @@ async fn check_removed(core: &Core) {
 
     let requests = others.iter().map(|(id, node)| bootstrap::query_identity(&*core.transport, me, *id, node));
     for response in join_all(requests).await {
-        if let Err((_, error)) = response {
+        if let Err(error) = response {
             core.handle_peer_error(&error);
         }
     }
@@ -361,7 +361,7 @@ mod tests {
             let forgotten: usize = before.iter().zip(&after).map(|(before, after)| before - after).sum();
             assert!(forgotten <= COMPACT_STEP, "{forgotten} at once");
             before = after;
-            steps = steps + 1;
+            steps += 1;
         }
 
         assert_eq!((before, steps), ([20; 4], 4));

@@ -1,8 +1,11 @@
 //! Calls an admission webhook and applies its response.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/admission/plugin/webhook/mutating/dispatcher.go` and
+//! `staging/src/k8s.io/apiserver/pkg/admission/plugin/webhook/validating/dispatcher.go`.
 
 use super::super::{AdmissionContext, Operation};
 use super::hook::Webhook;
-use super::request::{attributes, objects, replace_object};
+use super::request::{ReviewObjects, attributes, objects, replace_object};
 use super::response::{Phase, Response};
 use crate::audit;
 use crate::webhook_client::{PlanError, WebhookRequest};
@@ -29,7 +32,7 @@ impl Webhook {
             return Err(Status::bad_request(message).into());
         }
         let mut request = attributes(review, kind);
-        let [object, old] = objects(review, kind)?;
+        let ReviewObjects { object, old } = objects(review, kind)?;
         request["object"] = object;
         request["oldObject"] = old;
 
@@ -46,7 +49,7 @@ impl Webhook {
                 Ok(response) => return Ok(Some(response)),
                 Err(error) => error.to_string(),
             },
-            Err(message) => format!("failed to call webhook: {message}"),
+            Err(error) => format!("failed to call webhook: {error}"),
         };
 
         self.apply_failure_policy(&message)?;
@@ -125,7 +128,7 @@ impl Webhook {
             return Err(invalid_patch("a delete has no object to patch".to_owned()));
         }
 
-        let [object, _] = objects(review, &*kind)?;
+        let object = objects(review, &*kind)?.object;
         let patched = patch::json(&object, &patch).map_err(|error| invalid_patch(error.to_string()))?;
         replace_object(review, &*kind, patched)?.map_err(invalid_patch)?;
         Ok(true)

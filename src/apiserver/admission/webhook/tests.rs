@@ -1,7 +1,8 @@
 mod responses;
 
 use crate::config::ApiConfig;
-use crate::webhook_client::{WebhookClient, WebhookRequest};
+use crate::dialer::RequestError;
+use crate::webhook_client::{WebhookClient, WebhookError, WebhookRequest, WebhookResult};
 use crate::write::{Api, Caller, PatchKind, Target, WriteOptions};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -18,11 +19,12 @@ struct FakeWebhook;
 
 #[async_trait::async_trait]
 impl WebhookClient for FakeWebhook {
-    async fn call(&self, call: &WebhookRequest) -> Result<Value, String> {
+    async fn call(&self, call: &WebhookRequest) -> WebhookResult {
         let request = call.body.at("request");
         let name = request.text("object.metadata.name");
         if name == "lost" {
-            return Err("connection refused".to_owned());
+            let source = RequestError::Connect(std::io::ErrorKind::ConnectionRefused.into());
+            return Err(WebhookError::Request { url: call.endpoint.to_string(), source });
         }
         if call.body.text("apiVersion") == "admission.k8s.io/v1beta1" {
             return Ok(json!({ "response": { "allowed": true, "warnings": ["v1beta1"] } }));
@@ -111,7 +113,7 @@ async fn match_condition_that_does_not_compile_follows_failure_policy() {
         // The API rejects such a configuration, so replace it in the store directly.
         let key = Key::new(&Resource::new("admissionregistration.k8s.io", plural), "", "hooks");
         let op = Op::Put { key, meta: Arc::new(Meta::default()), body: Body::plain(config.to_string()) };
-        f.0.store.propose(Txn { ops: vec![op], ..Txn::default() }).await.unwrap();
+        f.0.store().propose(Txn { ops: vec![op], ..Txn::default() }).await.unwrap();
 
         let error = f.create(name).await.0.err();
         assert_eq!(error.is_some(), denied, "{failure_policy}");
@@ -132,7 +134,8 @@ async fn webhook_denies_and_failure_policy_applies() {
     let lost = f.create("lost").await.0.unwrap_err();
     assert_eq!(
         lost.message,
-        "Internal error occurred: failed calling webhook \"maps.example.com\": failed to call webhook: connection refused"
+        "Internal error occurred: failed calling webhook \"maps.example.com\": failed to call webhook: \
+         Post \"https://hook.default.svc:443/look\": connection refused"
     );
 
     let f = Fixture::new("ValidatingWebhookConfiguration", "validatingwebhookconfigurations", "/look", "Ignore").await;

@@ -1,6 +1,8 @@
 //! A static token file, like upstream's `--token-auth-file`. Changes apply from the next request on.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/authentication/token/tokenfile/tokenfile.go`.
 
-use super::TokenAuthenticator;
+use super::{TokenAuthenticator, TokenError};
 use crate::auth::UserInfo;
 use parking_lot::Mutex;
 use raftsman_apimachinery::yaml;
@@ -98,9 +100,11 @@ impl TokenFile {
         }
 
         let bytes = stat.and_then(|_| std::fs::read(&self.path));
-        let users = match bytes.map_err(|error| error.to_string()).and_then(|bytes| yaml::decode_text(&bytes)) {
+        let text = bytes.and_then(|bytes| yaml::decode_text(&bytes).map_err(std::io::Error::other));
+        let users = match text {
             Ok(text) => parse(&self.path, &text),
             Err(error) => {
+                let error = error.to_string();
                 tracing::error!(file = %self.path.display(), error, "cannot read the token file; rejecting its tokens");
                 Users::new()
             }
@@ -113,7 +117,7 @@ impl TokenFile {
 }
 
 impl TokenAuthenticator for TokenFile {
-    fn authenticate_token(&self, token: &str, _: &View, _: i64) -> Option<Result<UserInfo, String>> {
+    fn authenticate_token(&self, token: &str, _: &View, _: i64) -> Option<Result<UserInfo, TokenError>> {
         let hash: [u8; 32] = Sha256::digest(token).into();
         self.users().get(&hash).cloned().map(Ok)
     }

@@ -3,6 +3,7 @@
 
 mod authenticator;
 mod claims;
+mod error;
 mod key_file;
 mod keys;
 mod legacy;
@@ -12,8 +13,12 @@ mod request;
 mod tests;
 
 pub(super) use authenticator::ServiceAccountTokens;
-pub(super) use key_file::KeyFile;
+pub(super) use error::AccountTokenError;
+pub use error::TokenKeyError;
+pub(crate) use key_file::KeyFile;
 pub(crate) use keys::TokenKeys;
 pub use keys::{TokenKey, token_key_id};
+pub(crate) use legacy::sign_legacy;
 pub use projected::PodTokenParams;
-pub(crate) use request::POD_TOKEN_EXPIRATION_SECS;
+pub(crate) use projected::ProjectedRequest;
+pub(crate) use request::{POD_TOKEN_EXPIRATION_SECS, complete_request, issue_admitted};

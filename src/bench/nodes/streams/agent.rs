@@ -16,6 +16,7 @@ use raftsman_proto::held::HeldObjects;
 use raftsman_proto::v1::master_message::Message as Down;
 use raftsman_proto::v1::node_message::Message as Up;
 use raftsman_proto::v1::{Hello, NodeMessage, NodeReport};
+use raftsman_util::error::error_chain;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -55,7 +56,7 @@ impl Agent {
                 let mut statistics = shared.statistics.lock();
                 statistics.synced[master] -= u32::from(session.is_synced);
                 if let Err(error) = ended {
-                    statistics.last_error = Some(format!("{error:#}"));
+                    statistics.last_error = Some(error_chain(error.as_ref()));
                 }
             }
 
@@ -98,12 +99,14 @@ impl Agent {
         let send = move |message: Up| drop(sender.unbounded_send(NodeMessage { message: Some(message) }));
         send(Up::Hello(self.hello()));
         send(session.heartbeat(&host));
+
         let response = timeout(REQUEST_TIMEOUT, client.connect(outbound)).await.context("no response to Hello")?;
         let mut inbound = response?.into_inner();
 
         let mut last_received = Instant::now();
         let mut last_registration = None::<Instant>;
         let mut tokens = FuturesUnordered::<BoxFuture<'static, (String, bool)>>::new();
+
         loop {
             if session.is_welcomed
                 && !self.is_registered
@@ -144,7 +147,7 @@ impl Agent {
                 }
                 () = sleep_until(resend_at.unwrap_or(next_heartbeat)), if resend_at.is_some() => {
                     session.resend_at = None;
-                    self.pods.retry(false);
+                    self.pods.retry_failed();
                 }
                 () = sleep_until(next_heartbeat) => {
                     let idle_timeout = heartbeat::idle_timeout(host.interval());
@@ -152,6 +155,7 @@ impl Agent {
                     if host.must_leave(session.master) {
                         return Ok(());
                     }
+
                     send(session.heartbeat(&host));
                 }
             }
@@ -169,7 +173,7 @@ impl Agent {
                 session.is_welcomed = true;
                 shared.statistics.lock().accepted += 1;
                 self.epoch = welcome.epoch;
-                self.pods.retry(true);
+                self.pods.retry_unfinished();
             }
             Down::Put(put) if put.resource == "pods" => self.pods.put(serde_json::from_slice(&put.json)?),
             Down::Put(put) if put.resource == "nodes" && put.name == self.host.name => self.is_registered = true,

@@ -11,8 +11,9 @@ use crate::plan::gateway_api::{
 use crate::plan::grants::may_refer;
 use crate::plan::paths::{PathMatch, Rule};
 use crate::plan::route::{Mirror, Rewrite, Route, WeightedBackend};
+use crate::plan::rule_error::RuleError;
 use crate::plan::status::Problem;
-use crate::plan::table::{Backend, Entry, Protocol, Rank, Stream, TableBuilder};
+use crate::plan::table::{Backend, Entry, Protocol, Rank, RuleIndex, Stream, TableBuilder};
 use crate::serve::policy::{BackendTls, Policies};
 use raftsman_apimachinery::duration;
 use std::cmp::Reverse;
@@ -25,8 +26,9 @@ const IGNORED_FIELDS: [&str; 2] = ["retry", "sessionPersistence"];
 /// Problems found in a route's rules.
 #[derive(Debug, Default)]
 pub struct RuleProblems {
-    /// The error message, and whether every rule is invalid.
-    pub unsupported: Option<(String, bool)>,
+    /// The errors of the invalid rules, as one message.
+    pub unsupported: Option<String>,
+    pub has_valid_rule: bool,
     /// The first unresolved reference.
     pub unresolved: Option<Problem>,
 }
@@ -44,20 +46,22 @@ pub struct RulePlanner<'a, 'cache> {
 impl RulePlanner<'_, '_> {
     pub fn plan(mut self) -> RuleProblems {
         let mut errors = Vec::new();
-        let mut valid = 0;
+        let mut has_valid_rule = false;
+
         let object = self.route.object;
         for (index, rule) in object.spec.rules.iter().enumerate() {
             match self.add_rule(index, rule) {
-                Ok(()) => valid += 1,
+                Ok(()) => has_valid_rule = true,
                 Err(error) => errors.push(format!("spec.rules[{index}]: {error}")),
             }
         }
-        let unsupported = (!errors.is_empty()).then(|| (errors.join("; "), valid == 0));
-        RuleProblems { unsupported, unresolved: self.unresolved }
+
+        let unsupported = (!errors.is_empty()).then(|| errors.join("; "));
+        RuleProblems { unsupported, has_valid_rule, unresolved: self.unresolved }
     }
 
     /// Adds a rule. A rule with unsupported filters responds with an error, because it must not be served without them.
-    fn add_rule(&mut self, index: usize, rule: &RouteRule) -> Result<(), String> {
+    fn add_rule(&mut self, index: usize, rule: &RouteRule) -> Result<(), RuleError> {
         let attachments = self.attachments;
         let name = format!("{} {}", self.route.kind.name(), self.route.name);
 
@@ -82,18 +86,18 @@ impl RulePlanner<'_, '_> {
 
         let all = [RouteMatch::default()];
         let matches = if rule.matches.is_empty() { all.as_slice() } else { &rule.matches };
-        for (number, spec) in matches.iter().enumerate() {
-            self.add_match(spec, &routes, (index, number))?;
+        for (item, spec) in matches.iter().enumerate() {
+            self.add_match(spec, &routes, RuleIndex { rule: index, item })?;
         }
 
         result
     }
 
-    fn table_route(&mut self, rule: &RouteRule, origin: &Origin) -> Result<Route, String> {
+    fn table_route(&mut self, rule: &RouteRule, origin: &Origin) -> Result<Route, RuleError> {
         check_fields(rule)?;
 
         let filters = Filters::parse(&rule.filters)?;
-        let backends: Result<Vec<_>, String> =
+        let backends: Result<Vec<_>, RuleError> =
             rule.backend_refs.iter().map(|backend| self.weighted(backend, origin)).collect();
         let policies = match filters.cors {
             None => origin.policies.clone(),
@@ -115,12 +119,7 @@ impl RulePlanner<'_, '_> {
         })
     }
 
-    fn add_match(
-        &mut self,
-        spec: &RouteMatch,
-        routes: &[(usize, &Origin)],
-        index: (usize, usize),
-    ) -> Result<(), String> {
+    fn add_match(&mut self, spec: &RouteMatch, routes: &[(usize, &Origin)], index: RuleIndex) -> Result<(), RuleError> {
         let attachments = self.attachments;
         let path = filters::path(spec, attachments.all.len(), &mut self.draft.regex_budget())?;
         let when = filters::conditions(spec, &mut self.draft.regex_budget())?;
@@ -153,12 +152,13 @@ impl RulePlanner<'_, '_> {
         Ok(())
     }
 
-    fn weighted(&mut self, reference: &BackendRef, origin: &Origin) -> Result<WeightedBackend, String> {
+    fn weighted(&mut self, reference: &BackendRef, origin: &Origin) -> Result<WeightedBackend, RuleError> {
         let filters = Filters::parse(&reference.filters)?;
         let changes_target = filters.redirect.is_some() || filters.rewrite != Rewrite::default();
         if changes_target || !filters.mirrors.is_empty() || filters.cors.is_some() {
-            return Err("only header filters are supported on a backendRef".to_owned());
+            return Err(RuleError::BackendFilter);
         }
+
         Ok(WeightedBackend {
             backend: self.add_backend(&reference.object, origin),
             weight: reference.weight.unwrap_or(1),
@@ -228,10 +228,10 @@ impl RulePlanner<'_, '_> {
 }
 
 /// Rejects unknown fields: ignoring a misspelled `match:` or `filter:` would expose more than the author intended.
-fn check_fields(rule: &RouteRule) -> Result<(), String> {
+fn check_fields(rule: &RouteRule) -> Result<(), RuleError> {
     let in_rule = rule.other.keys().filter(|field| *field != "name" && !IGNORED_FIELDS.contains(&field.as_str()));
     let mut unknown = in_rule.chain(rule.matches.iter().flat_map(|spec| spec.other.keys()));
-    unknown.next().map_or(Ok(()), |field| Err(format!("unknown field {field:?}")))
+    unknown.next().map_or(Ok(()), |field| Err(RuleError::UnknownField(field.clone())))
 }
 
 pub fn ignored_fields(route: &RouteObject) -> Vec<String> {

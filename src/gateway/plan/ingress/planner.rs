@@ -11,8 +11,9 @@ use crate::plan::ingress::paths::{
 };
 use crate::plan::matching::Conditions;
 use crate::plan::paths::{PathMatch, Rule};
+use crate::plan::regex_budget::RejectedRegex;
 use crate::plan::route::{HeaderChange, Redirect, Rewrite, Route, WeightedBackend};
-use crate::plan::table::{Backend, CertificateRequest, Entry, Rank, Stream, TableBuilder};
+use crate::plan::table::{Backend, CertificateRequest, Entry, Rank, RuleIndex, Stream, TableBuilder};
 use crate::serve::policy::Policies;
 use http::{HeaderName, HeaderValue, StatusCode};
 use k8s_openapi::api::networking::v1::{HTTPIngressPath, Ingress, IngressBackend, IngressRule};
@@ -28,10 +29,13 @@ const HSTS: &str = "max-age=31536000; includeSubDomains";
 /// Where a rule ranks among the others of its host.
 #[derive(Clone, Copy)]
 enum Position {
-    /// The indexes of the rule and the path.
-    Path(usize, usize),
+    Path(RuleIndex),
     /// ingress-nginx tries the longest path first, so `/(.*)` does not cover another Ingress's `/public`.
-    Pattern { index: (usize, usize), length: usize, yields_above: usize },
+    Pattern {
+        index: RuleIndex,
+        length: usize,
+        yields_above: usize,
+    },
     /// For requests that no path matches.
     Fallback,
 }
@@ -45,6 +49,19 @@ pub struct HostPolicies<'a> {
     clients_of: Option<&'a NamespacedName>,
     /// The Ingress whose unsupported snippet closes the host.
     closed_by: Option<&'a NamespacedName>,
+}
+
+/// Why the requests for a path get 503.
+#[derive(Debug, thiserror::Error)]
+enum UnresolvedBackend {
+    #[error("Resource backends are not supported")]
+    Resource,
+    #[error("Service {0} is of type ExternalName, which is not supported")]
+    ExternalName(NamespacedName),
+    #[error("Service {0} does not exist")]
+    NoService(NamespacedName),
+    #[error("Service {service} has no port {port}{hint}")]
+    NoPort { service: NamespacedName, port: String, hint: String },
 }
 
 pub struct Planner<'a, 'b> {
@@ -76,8 +93,8 @@ impl<'a> Planner<'a, '_> {
                 continue;
             }
 
-            for (number, path) in paths(rule).iter().enumerate() {
-                self.add_path(&host, path, index, number);
+            for (item, path) in paths(rule).iter().enumerate() {
+                self.add_path(&host, path, RuleIndex { rule: index, item });
             }
             served_hosts.insert(host.clone());
 
@@ -114,7 +131,7 @@ impl<'a> Planner<'a, '_> {
         }
     }
 
-    fn add_path(&mut self, host: &HostPattern, path: &HTTPIngressPath, index: usize, number: usize) {
+    fn add_path(&mut self, host: &HostPattern, path: &HTTPIngressPath, index: RuleIndex) {
         if self.draft.is_over_limit() {
             return;
         }
@@ -125,8 +142,7 @@ impl<'a> Planner<'a, '_> {
         let mut route = self.route(host, added, &path.backend);
 
         if let Some(pattern) = pattern(path, self.options, self.nginx_defaults) {
-            let position =
-                Position::Pattern { index: (index, number), length: text.len(), yields_above: yields_above(text) };
+            let position = Position::Pattern { index, length: text.len(), yields_above: yields_above(text) };
             let target = rewrite_target(path, self.options);
             let copies =
                 self.settings.http_ports.len() + self.settings.https_ports.len() + usize::from(target.is_some());
@@ -159,14 +175,14 @@ impl<'a> Planner<'a, '_> {
             && let Some(open) = self.hosts.longest_open_expression(host, literal)
         {
             let length = text.len().max(open + 1);
-            let position = Position::Pattern { index: (index, number), length, yields_above: yields_above(text) };
+            let position = Position::Pattern { index, length, yields_above: yields_above(text) };
             self.add(host, &PathMatch::StartsWith(literal.to_owned()), route.clone(), position);
         }
 
-        self.add(host, &path_match(path), route, Position::Path(index, number));
+        self.add(host, &path_match(path), route, Position::Path(index));
     }
 
-    fn warn_about_pattern(&mut self, error: &str, restricted: bool) {
+    fn warn_about_pattern(&mut self, error: &RejectedRegex, restricted: bool) {
         const REASON: &str = "PathRegexRejected";
         if self.warnings.iter().any(|(reason, _)| *reason == REASON) {
             return;
@@ -232,14 +248,14 @@ impl<'a> Planner<'a, '_> {
         Route { name: format!("Ingress {}", self.name), denied, policies: policies.clone(), ..Route::default() }
     }
 
-    fn resolve(&self, target: &IngressBackend) -> Result<Backend, String> {
-        let reference = target.service.as_ref().ok_or("Resource backends are not supported")?;
+    fn resolve(&self, target: &IngressBackend) -> Result<Backend, UnresolvedBackend> {
+        let reference = target.service.as_ref().ok_or(UnresolvedBackend::Resource)?;
         let service = NamespacedName::new(&self.name.namespace, &reference.name);
         if is_external_name(self.scope.cache, &service) {
-            return Err(format!("Service {service} is of type ExternalName, which is not supported"));
+            return Err(UnresolvedBackend::ExternalName(service));
         }
         if !self.scope.cache.services.contains_key(&service) {
-            return Err(format!("Service {service} does not exist"));
+            return Err(UnresolvedBackend::NoService(service));
         }
 
         let port = reference.port.clone().unwrap_or_default();
@@ -247,7 +263,8 @@ impl<'a> Planner<'a, '_> {
         let wanted = port.name.as_deref().map_or(PortRef::Number(number), PortRef::Name);
         backend(self.scope.cache, service.clone(), wanted).ok_or_else(|| {
             let hint = missing_port_hint(self.scope.cache, &service, wanted);
-            format!("Service {service} has no port {}{hint}", port.name.clone().unwrap_or_else(|| number.to_string()))
+            let port = port.name.clone().unwrap_or_else(|| number.to_string());
+            UnresolvedBackend::NoPort { service, port, hint }
         })
     }
 
@@ -268,7 +285,12 @@ impl<'a> Planner<'a, '_> {
         }
     }
 
-    fn route_to(&mut self, host: &HostPattern, added: HostPolicies<'a>, resolved: Result<Backend, String>) -> Route {
+    fn route_to(
+        &mut self,
+        host: &HostPattern,
+        added: HostPolicies<'a>,
+        resolved: Result<Backend, UnresolvedBackend>,
+    ) -> Route {
         // The backend of a redirect is often a placeholder.
         if let (Err(error), None) = (&resolved, &self.options.policies.url_redirect) {
             self.warn("BackendNotFound", format!("{error}, so its requests get 503"));
@@ -281,9 +303,9 @@ impl<'a> Planner<'a, '_> {
 
     fn add(&mut self, host: &HostPattern, path: &PathMatch, route: Route, position: Position) {
         let (index, length, yields_above) = match position {
-            Position::Path(rule, path) => ((rule, path), 0, None),
+            Position::Path(index) => (index, 0, None),
             Position::Pattern { index, length, yields_above } => (index, length, Some(yields_above)),
-            Position::Fallback => ((usize::MAX, 0), 0, None),
+            Position::Fallback => (RuleIndex { rule: usize::MAX, item: 0 }, 0, None),
         };
 
         // A canary must not take all requests by being older than its main Ingress.

@@ -12,11 +12,11 @@ mod limits;
 mod template;
 mod tls;
 
-pub(super) use decision::{Decision, PolicyContext};
-pub use htpasswd::PasswordHash;
+pub(super) use decision::{Decision, LocalResponse, PolicyContext};
+pub use htpasswd::{HashError, PasswordHash};
 pub(super) use limits::ConnectionPermit;
 pub use template::{Template, Variables};
-pub use tls::{BackendTls, ClientCa, ClientIdentity, ServerVerification, SubjectAltName};
+pub use tls::{BackendTls, ClientCa, ClientCaError, ClientIdentity, ServerVerification, SubjectAltName};
 
 use http::{HeaderName, HeaderValue, Method, StatusCode};
 use ipnet::IpNet;

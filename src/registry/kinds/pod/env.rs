@@ -1,4 +1,6 @@
 //! Validation of environment variables.
+//!
+//! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use super::container::PodContainer;
 use super::downward_api::{validate_env_field, validate_env_resource};
@@ -80,6 +82,7 @@ fn validate_sources(source: &EnvVarSource, path: &str) -> Vec<Cause> {
     if let Some(selector) = &source.file_key_ref {
         causes.extend(validate_file_key_ref(selector, &format!("{path}.fileKeyRef")));
     }
+
     causes
 }
 

@@ -1,10 +1,15 @@
 //! `v1 PersistentVolume`.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/core/persistentvolume/strategy.go`
+//! - defaults: `pkg/apis/core/v1/defaults.go`
+//! - validation: `pkg/apis/core/validation/validation.go`
 
 mod sources;
 mod spec;
 mod update;
 
-pub(crate) use sources::{default_source, validate_no_backsteps, validate_source};
+pub(crate) use sources::{SourceOwner, default_source, validate_no_backsteps, validate_source};
 pub(crate) use spec::validate_inline;
 
 use crate::kind::{Column, Kind, KindInfo, RequestTime, Subresource};

@@ -1,4 +1,6 @@
 //! Registry logins and the Docker config format.
+//!
+//! Mirrors Kubernetes' pkg/credentialprovider/config.go.
 
 use base64::Engine as _;
 use base64::alphabet::STANDARD;
@@ -89,8 +91,8 @@ impl AuthEntry {
 }
 
 impl DockerConfig {
-    pub(crate) fn parse(json: &[u8]) -> Result<Self, String> {
-        serde_json::from_slice(json).map_err(|error| format!("is not a valid Docker config: {error}"))
+    pub(crate) fn parse(json: &[u8]) -> serde_json::Result<Self> {
+        serde_json::from_slice(json)
     }
 
     /// Takes the logins, by registry name. Skips empty entries, which are placeholders for a credential helper.

@@ -3,9 +3,9 @@
 //! `RAFTSMAN_TEST_KILL_SECONDS` sets the duration (default 10).
 
 use crate::files::RealFiles;
-use crate::files::faulty::Rng;
 use crate::log::OpenLog;
 use crate::log::tests::crash::{Model, Step, options, read_model, stage, workload};
+use raftsman_util::splitmix::SplitMix64;
 use std::io::{BufRead, BufReader};
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
@@ -38,12 +38,11 @@ fn work(round: u64, from: &Model) -> Vec<Vec<Step>> {
     workload(round, from, BATCHES)
 }
 
-/// Not a real test: the child process that gets killed.
 #[test]
+#[ignore = "child process of synced_batches_survive_sigkill"]
 fn writes_until_killed() {
-    let (Ok(directory), Ok(round)) = (std::env::var(DIRECTORY_ENV), std::env::var(ROUND_ENV)) else {
-        return;
-    };
+    let directory = std::env::var(DIRECTORY_ENV).expect(DIRECTORY_ENV);
+    let round = std::env::var(ROUND_ENV).expect(ROUND_ENV);
 
     println!("{OPENING}");
     let mut opened = open(Path::new(&directory));
@@ -64,7 +63,7 @@ fn synced_batches_survive_sigkill() {
     let seconds = std::env::var(SECONDS_ENV).map_or(10, |seconds| seconds.parse().unwrap());
     let directory = tempfile::tempdir().unwrap();
     let deadline = Instant::now() + Duration::from_secs(seconds);
-    let mut rng = Rng(seconds);
+    let mut rng = SplitMix64::new(seconds);
 
     let mut model = read_model(&open(directory.path()));
     let mut round = 0u64;
@@ -73,7 +72,7 @@ fn synced_batches_survive_sigkill() {
     while round < MIN_ROUNDS || Instant::now() < deadline {
         round += 1;
         let mut child = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "log::tests::kill::writes_until_killed", "--nocapture"])
+            .args(["--exact", "log::tests::kill::writes_until_killed", "--ignored", "--nocapture"])
             .env(DIRECTORY_ENV, directory.path())
             .env(ROUND_ENV, round.to_string())
             .stdout(Stdio::piped())

@@ -4,8 +4,8 @@
 //! including handshakes, runs on the server's threads.
 
 use crate::member::raise_priority;
-use crate::peers::grpc::PeersService;
 use crate::peers::grpc::accept::{Accepted, PeerAcceptor};
+use crate::peers::grpc::{CONNECTION_WINDOW_BYTES, PeersService, STREAM_WINDOW_BYTES};
 use futures::StreamExt;
 use raftsman_pki::{HostCredentials, RetirementGuard};
 use raftsman_proto::v1::peers_server::PeersServer;
@@ -22,21 +22,41 @@ use tonic::transport::Server;
 /// Nodes' streams share these threads. There are two, because one may be busy with a handshake.
 const THREADS: usize = 2;
 
-/// HTTP/2 stream and connection windows in bytes, large enough to send a batch of entries without waiting.
-pub(super) const WINDOWS: (u32, u32) = (4 << 20, 8 << 20);
+/// HTTP/2 keepalive settings.
+#[derive(Debug, Clone, Copy)]
+struct Keepalive {
+    /// The idle time before a ping.
+    interval: Duration,
+    /// The timeout for its response.
+    timeout: Duration,
+}
 
-/// HTTP/2 keepalive: the idle time before a ping, and the timeout for its response.
-const KEEPALIVE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(2));
-/// The same for Raft's connections. Their clients detect failures, so this only frees the connections of a dead host.
-const RAFT_KEEPALIVE: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(2));
-/// The same for connections other than Raft's in a large cluster, where each ping is multiplied by the number of nodes.
+const KEEPALIVE: Keepalive = Keepalive { interval: Duration::from_secs(1), timeout: Duration::from_secs(2) };
+
+/// For Raft's connections. Their clients detect failures, so this only frees the connections of a dead host.
+const RAFT_KEEPALIVE: Keepalive = Keepalive { interval: Duration::from_secs(10), timeout: Duration::from_secs(2) };
+
+/// For connections other than Raft's in a large cluster, where each ping is multiplied by the number of nodes.
 /// Longer than any heartbeat interval, so that a node's stream needs no pings.
-const LARGE_CLUSTER_KEEPALIVE: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(10));
+const LARGE_CLUSTER_KEEPALIVE: Keepalive =
+    Keepalive { interval: Duration::from_secs(30), timeout: Duration::from_secs(10) };
+
+/// Why the server failed.
+#[derive(Debug, thiserror::Error)]
+enum ServerError {
+    #[error(transparent)]
+    Listener(#[from] io::Error),
+    #[error(transparent)]
+    Transport(#[from] tonic::transport::Error),
+    /// The task that serves Raft's connections was cancelled or panicked.
+    #[error(transparent)]
+    RaftTask(#[from] tokio::task::JoinError),
+}
 
 /// A running server of the peer port.
 pub struct PeerPort {
     stop: Option<oneshot::Sender<()>>,
-    ended: Option<oneshot::Receiver<String>>,
+    ended: Option<oneshot::Receiver<Result<(), ServerError>>>,
 }
 
 impl PeerPort {
@@ -51,7 +71,7 @@ impl PeerPort {
         raft: Handle,
         is_large_cluster: impl Fn() -> bool + Send + 'static,
     ) -> io::Result<Self> {
-        let (acceptor, peer_connections, other_connections) = PeerAcceptor::new(tls, raft.clone())?;
+        let (acceptor, connections) = PeerAcceptor::new(tls, raft.clone())?;
         let tls = tls.clone();
         let services = services.add_service(peers.clone());
 
@@ -69,12 +89,12 @@ impl PeerPort {
         let (end, ended) = oneshot::channel();
         let thread = std::thread::Builder::new().name("peer-port".into()).spawn(move || {
             let result = runtime.block_on(async {
-                let listener = TcpListener::from_std(listener).map_err(|e| e.to_string())?;
-                let mut raft = raft.spawn(serve(Routes::new(peers), peer_connections, tls.clone(), RAFT_KEEPALIVE));
+                let listener = TcpListener::from_std(listener)?;
+                let mut raft = raft.spawn(serve(Routes::new(peers), connections.peers, tls.clone(), RAFT_KEEPALIVE));
                 let result = tokio::select! {
-                    result = serve_clients(services, other_connections, tls, is_large_cluster) => result,
+                    result = serve_clients(services, connections.others, tls, is_large_cluster) => result,
                     // Ends when the member stops.
-                    result = &mut raft => result.unwrap_or_else(|error| Err(error.to_string())),
+                    result = &mut raft => result.unwrap_or_else(|error| Err(error.into())),
                     () = acceptor.run(listener) => Ok(()),
                     // A stop message, or the sender was dropped.
                     _ = stopped => Ok(()),
@@ -85,7 +105,7 @@ impl PeerPort {
 
             // Do not wait: nodes may have open streams.
             runtime.shutdown_background();
-            let _ = end.send(result.err().unwrap_or_else(|| "it was stopped".into()));
+            let _ = end.send(result);
         });
 
         thread.map(|_| Self { stop: Some(stop), ended: Some(ended) })
@@ -94,9 +114,15 @@ impl PeerPort {
     /// Waits until the server stops, and returns the reason.
     pub async fn ended(&mut self) -> String {
         let Some(ended) = &mut self.ended else { return "it has ended".into() };
-        let reason = ended.await.unwrap_or_else(|_| "its thread panicked".into());
+
+        let result = ended.await;
         self.ended = None;
-        reason
+
+        match result {
+            Ok(Ok(())) => "it was stopped".into(),
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => "its thread panicked".into(),
+        }
     }
 
     /// Stops the server and closes all connections except Raft's, which end with the store.
@@ -112,7 +138,7 @@ async fn serve_clients(
     mut connections: Accepted,
     tls: HostCredentials,
     is_large_cluster: impl Fn() -> bool,
-) -> Result<(), String> {
+) -> Result<(), ServerError> {
     let (small_queue, small_connections) = mpsc::channel(1);
     let (large_queue, large_connections) = mpsc::channel(1);
     let small = serve(services.clone(), small_connections, tls.clone(), KEEPALIVE);
@@ -138,16 +164,17 @@ async fn serve(
     services: Routes,
     connections: Accepted,
     tls: HostCredentials,
-    keepalive: (Duration, Duration),
-) -> Result<(), String> {
+    keepalive: Keepalive,
+) -> Result<(), ServerError> {
     let server = Server::builder()
-        .initial_stream_window_size(WINDOWS.0)
-        .initial_connection_window_size(WINDOWS.1)
-        .http2_keepalive_interval(Some(keepalive.0))
-        .http2_keepalive_timeout(Some(keepalive.1))
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .http2_keepalive_interval(Some(keepalive.interval))
+        .http2_keepalive_timeout(Some(keepalive.timeout))
         .add_routes(services);
 
     let guard = move |stream| CoalescingIo::new(RetirementGuard::new(stream, &tls));
     let connections = ReceiverStream::new(connections).map(move |connection| connection.map(&guard));
-    server.serve_with_incoming(connections).await.map_err(|error| error.to_string())
+
+    Ok(server.serve_with_incoming(connections).await?)
 }

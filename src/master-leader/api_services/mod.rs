@@ -1,0 +1,189 @@
+//! API aggregation: APIService availability checks and the `extension-apiserver-authentication` ConfigMap.
+//!
+//! Mirrors Kubernetes'
+//! `staging/src/k8s.io/kube-aggregator/pkg/controllers/status/remote/remote_available_controller.go` and
+//! `pkg/controlplane/controller/clusterauthenticationtrust/cluster_authentication_trust_controller.go`.
+
+mod local;
+
+use crate::{ApiExecutor, metrics};
+use raftsman_apimachinery::status::Status;
+use raftsman_apimachinery::value::At;
+use raftsman_apimachinery::{meta, time};
+use raftsman_apiserver::write::Api;
+use raftsman_apiserver::{NodeClients, check_api_services};
+use raftsman_controller::{Action, Clock as _, Executor, SystemClock};
+use raftsman_controllers::HeartbeatTable;
+use raftsman_master_base::tables;
+use raftsman_pki::HostCredentials;
+use raftsman_registry::kind::Subresource;
+use raftsman_state::store::Members;
+use raftsman_state::{Key, Object, Resource, View};
+use serde_json::{Value, json};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+
+pub(super) const CONTROLLER: &str = "apiservice-status-available-controller";
+pub(super) const API_SERVICES: &str = "apiregistration.k8s.io/apiservices";
+const FAILED_CHECK_REASON: &str = "FailedDiscoveryCheck";
+/// APIServices, the CRDs that get one, and the resources that locate their servers.
+const WATCHED: &[&str] = &[API_SERVICES, raftsman_registry::crd::CRDS, "services", "discovery.k8s.io/endpointslices"];
+const RESYNC_INTERVAL: Duration = Duration::from_secs(10);
+const MIN_SYNC_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Maintains the local APIServices, the `Available` condition of the others, and the ConfigMap that tells extension
+/// servers which clients to trust.
+pub struct ApiServices {
+    pub api: Arc<Api>,
+    pub nodes: Arc<NodeClients>,
+    pub members: watch::Receiver<Arc<Members>>,
+    /// For the CAs of client and master certificates.
+    pub credentials: HostCredentials,
+    pub executor: Arc<ApiExecutor>,
+    /// This term's record of the quorum, and the clock that times it.
+    pub heartbeats: Arc<HeartbeatTable>,
+    pub clock: Arc<SystemClock>,
+}
+
+impl ApiServices {
+    /// Runs until leadership ends.
+    pub async fn run(self) {
+        let mut credentials = self.credentials.subscribe();
+        loop {
+            // The checks of a partitioned leader fail, so they count only if it had a quorum throughout.
+            while self.api.store().confirm_leadership().await.is_err() {
+                tokio::time::sleep(MIN_SYNC_INTERVAL).await;
+            }
+
+            let started = self.clock.mono();
+            let view = self.api.store().view();
+            let pems = credentials.borrow_and_update().clone();
+            let mut plan = Vec::from_iter(authentication_config_map(&view, &self.members.borrow(), &pems.ca));
+            plan.extend(local::plan(&view, &self.api.kinds(&view)));
+
+            let now = time::format_seconds(jiff::Timestamp::now());
+            let checks = check_api_services(&self.api, &self.nodes).await;
+            for (object, result) in &checks {
+                plan.extend(availability_update(object, result.as_ref().err(), &now));
+            }
+
+            if !plan.is_empty() && !self.has_quorum_since(started).await {
+                tokio::time::sleep(MIN_SYNC_INTERVAL).await;
+                continue;
+            }
+
+            checks.iter().for_each(|(object, result)| record_check(object, result.is_ok()));
+            for action in plan {
+                if let Err(error) = self.executor.execute(CONTROLLER, &action).await {
+                    tracing::debug!(%error, %action, "API aggregation write failed");
+                }
+            }
+
+            tokio::time::sleep(MIN_SYNC_INTERVAL).await;
+            let changed = tables::changed(&**self.api.store(), WATCHED, &view);
+            drop(view);
+            tokio::select! {
+                () = changed => {}
+                Ok(()) = credentials.changed() => {}
+                () = tokio::time::sleep(RESYNC_INTERVAL) => {}
+            }
+        }
+    }
+
+    async fn has_quorum_since(&self, started: Duration) -> bool {
+        self.api.store().confirm_leadership().await.is_ok()
+            && self.heartbeats.quorum_since(self.clock.mono()) <= started
+    }
+}
+
+/// Counts an outage if the check of an available APIService failed.
+fn record_check(object: &Object, passed: bool) {
+    let json: Value = serde_json::from_slice(&object.json()).unwrap_or_default();
+    let was_available = meta::condition(&json, "Available").is_some_and(|current| current.text("status") == "True");
+    metrics::api_service_outages(object.key.name(), FAILED_CHECK_REASON).inc_by(u64::from(was_available && !passed));
+}
+
+/// The write that updates the `Available` condition; `None` if it is current.
+fn availability_update(object: &Object, error: Option<&Status>, now: &str) -> Option<Action> {
+    let mut json: Value = serde_json::from_slice(&object.json()).ok()?;
+    let (status, reason, message) = match error {
+        None => ("True", "Passed", "all checks passed".to_owned()),
+        Some(error) => ("False", FAILED_CHECK_REASON, error.message.clone()),
+    };
+
+    let current = meta::condition(&json, "Available").map(|current| (current.text("status"), current.text("message")));
+    if current == Some((status, &message)) {
+        return None;
+    }
+
+    let available = json!({
+        "type": "Available", "status": status, "reason": reason, "message": message, "lastTransitionTime": now,
+    });
+    json["status"]["conditions"] = raftsman_apimachinery::conditions::with(&json, [available]);
+    let subresource = Some(Subresource::Status);
+    Some(Action::Update { key: object.key.clone(), revision: object.revision, object: json, subresource })
+}
+
+/// The write to the ConfigMap with which extension servers authenticate masters as front proxies, under the name that
+/// upstream's libraries read.
+fn authentication_config_map(view: &View, members: &Members, ca: &str) -> Option<Action> {
+    let key = Key::new(&Resource::from("configmaps"), "kube-system", "extension-apiserver-authentication");
+    let masters: Vec<String> = members.all.iter().map(|member| format!("raftsman:master:{}", member.name)).collect();
+    let list = |all: &[&str]| json!(all).to_string();
+    let data = json!({
+        "client-ca-file": ca,
+        "requestheader-allowed-names": json!(masters).to_string(),
+        "requestheader-client-ca-file": ca,
+        "requestheader-extra-headers-prefix": list(&["X-Remote-Extra-"]),
+        "requestheader-group-headers": list(&["X-Remote-Group"]),
+        "requestheader-username-headers": list(&["X-Remote-User"]),
+    });
+
+    let Some(object) = view.get(&key) else {
+        let object = json!({
+            "apiVersion": "v1", "kind": "ConfigMap", "data": data,
+            "metadata": { "name": key.name(), "namespace": key.namespace() },
+        });
+        return Some(Action::Create { key, object });
+    };
+
+    let mut json: Value = serde_json::from_slice(&object.json()).ok()?;
+    if json["data"] == data {
+        return None;
+    }
+
+    json["data"] = data;
+    Some(Action::Update { key, revision: object.revision, object: json, subresource: None })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use raftsman_state::Body;
+    use raftsman_state::store::MemberInfo;
+
+    #[test]
+    fn only_a_change_to_unavailable_is_an_outage() {
+        let check = |status: &str, passed: bool| {
+            let key = Key::new(&Resource::from(API_SERVICES), "", "v1.outages.example.com");
+            let json = json!({ "status": { "conditions": [{ "type": "Available", "status": status }] } });
+            record_check(&Object::new(key, Arc::default(), &Body::plain(json.to_string()), 1), passed);
+            let text = metrics::render();
+            text.lines().find(|line| line.contains("v1.outages.example.com")).unwrap().chars().last().unwrap()
+        };
+        let counts = [check("True", true), check("True", false), check("False", false), check("False", true)];
+        assert_eq!(counts, ['0', '1', '1', '1']);
+    }
+
+    #[test]
+    fn authentication_config_map_lists_the_masters() {
+        let member = MemberInfo { id: 1, name: "m1".to_owned(), address: "10.0.0.1:7000".to_owned(), voter: true };
+        let members = Members { all: vec![member] };
+        let Some(Action::Create { key, object }) = authentication_config_map(&View::default(), &members, "PEM") else {
+            unreachable!("the ConfigMap does not exist yet");
+        };
+        assert_eq!(object["data"]["requestheader-allowed-names"], r#"["raftsman:master:m1"]"#);
+        assert_eq!(key.to_string(), "configmaps kube-system/extension-apiserver-authentication");
+    }
+}
