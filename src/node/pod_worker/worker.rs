@@ -317,7 +317,7 @@ impl Worker {
             }
             PodAction::RemoveSandbox => {
                 probes.stop_all();
-                volumes.stop_csi_task();
+                volumes.stop_tasks();
                 sandbox.remove(state, pod, SandboxResources { network, volumes, devices }).await;
             }
             PodAction::ReportRemoved => {

@@ -243,10 +243,6 @@ impl Volumes {
         self.csi.stop();
     }
 
-    pub fn stop_csi_task(&mut self) {
-        self.csi.stop();
-    }
-
     /// Discards what the next setup rediscovers.
     pub fn reset(&mut self) {
         self.stop_tasks();
