@@ -1,6 +1,7 @@
 //! Drives Chromium through WebDriver.
 
-use crate::cluster::CommandOutput;
+use crate::cluster::{Cluster, CommandOutput};
+use crate::lab::run;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
 use std::io::{BufRead as _, BufReader};
@@ -24,18 +25,25 @@ const CHROMIUM_ARGS: &[&str] = &[
     "--no-first-run",
     "--window-size=1440,900",
 ];
+/// The last byte of the browser's address: between the hosts' addresses and the load balancer pool.
+const ADDRESS_SUFFIX: u8 = 198;
 
 /// A browser with one window.
+///
+/// It has a network namespace of its own, because Chromium aborts all HTTP/2 requests when a link or an address changes, and
+/// other tests add and remove hosts meanwhile.
 pub(super) struct Browser {
     driver: Child,
     session: String,
 }
 
 impl Browser {
-    /// Starts a browser that accepts any server certificate.
-    pub(super) fn start() -> Result<Self> {
-        let mut command = Command::new("chromedriver");
-        let mut driver = command.arg("--port=0").stdout(Stdio::piped()).spawn().context("chromedriver")?;
+    /// Starts a browser on the cluster's network. It accepts any server certificate.
+    pub(super) fn start(cluster: &Cluster) -> Result<Self> {
+        let mut command = Command::new("unshare");
+        command.args(["--net", "sh", "-c", "ip link set lo up && exec chromedriver --port=0"]);
+
+        let mut driver = command.stdout(Stdio::piped()).spawn().context("chromedriver")?;
         let stdout = driver.stdout.take().context("chromedriver has no stdout")?;
         let mut browser = Self { driver, session: String::new() };
 
@@ -47,19 +55,56 @@ impl Browser {
             }
         };
 
+        browser.connect_to(cluster).context("failed to connect the browser to the cluster's bridge")?;
+
         let options = json!({ "args": CHROMIUM_ARGS });
         let capabilities = json!({
             "acceptInsecureCerts": true, "goog:chromeOptions": options, "goog:loggingPrefs": { "browser": "ALL" },
         });
         let sessions_url = format!("http://127.0.0.1:{port}/session");
-        let session = post(&sessions_url, &json!({ "capabilities": { "alwaysMatch": capabilities } }))?;
+        let session = browser.post_to(&sessions_url, &json!({ "capabilities": { "alwaysMatch": capabilities } }))?;
         browser.session = format!("{sessions_url}/{}", session["sessionId"].as_str().context("no session")?);
 
         Ok(browser)
     }
 
+    /// The link disappears with the namespace.
+    fn connect_to(&self, cluster: &Cluster) -> Result<()> {
+        let pid = self.driver.id().to_string();
+        let link = format!("browser{pid}");
+        run("ip", &["link", "add", &link, "type", "veth", "peer", "name", "eth0", "netns", &pid])?;
+        run("ip", &["link", "set", &link, "master", &format!("{}-br", cluster.name), "up"])?;
+
+        let master_address = cluster.address("m1")?;
+        let (subnet, _) = master_address.rsplit_once('.').context("not an IPv4 address")?;
+
+        // A link-local address would be a change of the network after the browser has started.
+        let script = format!(
+            "ip link set eth0 addrgenmode none; ip address add {subnet}.{ADDRESS_SUFFIX}/24 dev eth0; ip link set eth0 up"
+        );
+        CommandOutput::from_output(self.command("sh").args(["-ec", &script]).output()?).ok().map(drop)
+    }
+
+    /// Builds a command that runs in the browser's network namespace.
+    fn command(&self, program: &str) -> Command {
+        let mut command = Command::new("nsenter");
+        command.args(["--net", "--target", &self.driver.id().to_string(), program]);
+        command
+    }
+
     fn post(&self, command: &str, body: &Value) -> Result<Value> {
-        post(&format!("{}/{command}", self.session), body)
+        self.post_to(&format!("{}/{command}", self.session), body)
+    }
+
+    fn post_to(&self, url: &str, body: &Value) -> Result<Value> {
+        let mut curl = self.command("curl");
+        curl.args(["-sS", "--max-time", "120", "-H", "Content-Type: application/json", "-d", &body.to_string(), url]);
+
+        let response: Value = serde_json::from_str(&CommandOutput::from_output(curl.output()?).ok()?)?;
+        match response["value"]["error"].as_str() {
+            Some(error) => bail!("{error}: {}", response["value"]["message"].as_str().unwrap_or_default()),
+            None => Ok(response["value"].clone()),
+        }
     }
 
     pub(super) fn open(&self, url: &str) -> Result<()> {
@@ -132,19 +177,9 @@ impl Browser {
 impl Drop for Browser {
     fn drop(&mut self) {
         if !self.session.is_empty() {
-            let _ = Command::new("curl").args(["-s", "--max-time", "10", "-X", "DELETE", &self.session]).output();
+            let _ = self.command("curl").args(["-s", "--max-time", "10", "-X", "DELETE", &self.session]).output();
         }
         let _ = self.driver.kill();
         let _ = self.driver.wait();
-    }
-}
-
-fn post(url: &str, body: &Value) -> Result<Value> {
-    let mut curl = Command::new("curl");
-    curl.args(["-sS", "--max-time", "120", "-H", "Content-Type: application/json", "-d", &body.to_string(), url]);
-    let response: Value = serde_json::from_str(&CommandOutput::from_output(curl.output()?).ok()?)?;
-    match response["value"]["error"].as_str() {
-        Some(error) => bail!("{error}: {}", response["value"]["message"].as_str().unwrap_or_default()),
-        None => Ok(response["value"].clone()),
     }
 }

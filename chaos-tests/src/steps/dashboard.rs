@@ -34,7 +34,7 @@ pub fn user_session(c: &Cluster, measurements: &mut Measurements) -> Result<()> 
     c.k("create configmap edited --from-literal=colour=red")?;
     c.k("wait --for=condition=Ready pod/shown --timeout=60s")?;
     let server = c.k("config view --minify -ojsonpath={.clusters[0].cluster.server}")?;
-    let browser = Browser::start()?;
+    let browser = Browser::start(c)?;
 
     browser.open(&format!("{server}/"))?;
     browser.type_text("#token", "invalid")?;

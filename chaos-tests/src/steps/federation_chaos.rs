@@ -20,7 +20,7 @@ fn cut_and_lose_members(federation: &Federation) -> Result<()> {
     hub.apply(&manifest())?;
     hub.k("-n kube-system create serviceaccount observer")?;
     hub.k("create clusterrolebinding observer --clusterrole=cluster-admin --serviceaccount=kube-system:observer")?;
-    let browser = Browser::start()?;
+    let browser = Browser::start(hub)?;
     browser.open(&format!("https://{}:6443/", hub.address("m1")?))?;
     browser.type_text("#token", hub.k("-n kube-system create token observer")?.trim())?;
     browser.click("button.main")?;
