@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs the benchmarks of docs/measuring.md beside their peers, and rewrites its results and README.md's table. Run as root, on
-# an idle machine. It takes about 30 minutes.
+# an idle machine. It takes 20 to 30 minutes.
 #
 #   scripts/bench.sh figures --kubernetes DIR [--out DIR]
 #     --kubernetes DIR    has etcd, kube-apiserver, kube-controller-manager and kube-scheduler
