@@ -16,10 +16,7 @@ pub async fn check_api_services(api: &Api, nodes: &NodeClients) -> Vec<(Arc<Obje
     let checks = objects.filter_map(|object| {
         let json = serde_json::from_slice(&object.json()).ok()?;
         let service = ApiService::parse(&object, &json).pop()?;
-        Some(async move {
-            let path = format!("/apis/{}/{}", service.group, service.version);
-            (object, service.document(api, nodes, &path).await.map(drop))
-        })
+        Some(async move { (object, service.check(api, nodes).await) })
     });
     futures::future::join_all(checks).await
 }

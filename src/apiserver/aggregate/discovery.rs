@@ -17,15 +17,19 @@ impl Aggregator {
     /// The `APIResourceList` of a group and version.
     ///
     /// # Errors
-    /// The aggregated server cannot be reached.
+    /// The APIService is not available, or its server cannot be reached.
     async fn resources(&self, handler: &Handler, service: &ApiService) -> Result<Arc<Value>, Status> {
+        service.ensure_available()?;
+
         if let Some((fetched_at, cached)) = self.discovered.lock().get(&service.name)
             && fetched_at.elapsed() < DISCOVERY_TTL
         {
             return Ok(cached.clone());
         }
+
         let path = format!("/apis/{}/{}", service.group, service.version);
         let list = Arc::new(service.document(&handler.api, &handler.nodes, &path).await?);
+
         let mut discovered = self.discovered.lock();
         discovered.retain(|_, (fetched_at, _)| fetched_at.elapsed() < DISCOVERY_TTL);
         discovered.insert(service.name.clone(), (Instant::now(), list.clone()));

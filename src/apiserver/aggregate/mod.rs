@@ -19,8 +19,6 @@ pub(crate) use service::ApiService;
 use crate::revision_cache::RevisionCache;
 use crate::usage;
 use parking_lot::Mutex;
-use raftsman_apimachinery::meta;
-use raftsman_apimachinery::value::At as _;
 use raftsman_state::View;
 use serde_json::Value;
 use std::collections::HashMap;
@@ -46,10 +44,8 @@ impl Aggregator {
     /// All aggregated APIServices, sorted by name. One for the built-in metrics API counts only while it is available.
     pub(crate) fn all(&self, view: &View) -> Arc<Vec<ApiService>> {
         self.services.get(view, |object, json| {
-            let is_available =
-                meta::condition(json, "Available").is_some_and(|available| available.text("status") == "True");
             let mut services = ApiService::parse(object, json);
-            services.retain(|service| is_available || service.group != usage::GROUP);
+            services.retain(|service| service.is_available || service.group != usage::GROUP);
             services
         })
     }

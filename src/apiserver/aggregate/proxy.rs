@@ -11,7 +11,7 @@ use crate::write::Api;
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONNECTION, HOST, HeaderMap, HeaderName, HeaderValue, TRANSFER_ENCODING, UPGRADE};
 use http::{Method, Request, Response, StatusCode, Uri};
-use http_body_util::{BodyExt as _, Full, Limited};
+use http_body_util::{BodyExt as _, Collected, Full, Limited};
 use hyper::body::{Body as HttpBody, Incoming};
 use hyper::client::conn::http1;
 use hyper::upgrade::OnUpgrade;
@@ -25,6 +25,8 @@ use std::time::Duration;
 
 /// Timeout for this server's own requests, such as discovery.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// Each attempt of an availability check picks an endpoint anew.
+const CHECK_ATTEMPTS: usize = 5;
 const MAX_RESPONSE_BYTES: usize = 16 << 20;
 /// Error messages are truncated because they end up in conditions and Events.
 const MAX_ERROR_CHARS: usize = 1000;
@@ -63,6 +65,18 @@ pub(crate) struct RequestHead<'a> {
 impl ApiService {
     fn unreachable(&self, error: &dyn std::fmt::Display) -> Status {
         Status::unavailable(format!("error trying to reach service {}/{}: {error}", self.namespace, self.service))
+    }
+
+    /// Clients expect that an APIService which responds also has the `Available` condition.
+    ///
+    /// # Errors
+    /// 503 if the last check failed, or there has been none.
+    pub(super) fn ensure_available(&self) -> Result<(), Status> {
+        if self.is_available {
+            return Ok(());
+        }
+
+        Err(self.unreachable(&format_args!("APIService {} is not available; see its conditions", self.name)))
     }
 
     /// Sends a request with this master's client certificate, on behalf of the user.
@@ -106,7 +120,7 @@ impl ApiService {
     /// Proxies a request and its response.
     ///
     /// # Errors
-    /// 503 if the server cannot be reached.
+    /// 503 if the APIService is not available, or its server cannot be reached.
     pub(crate) async fn proxy<B>(
         &self,
         handler: &Handler,
@@ -119,8 +133,9 @@ impl ApiService {
         B: HttpBody<Data = Bytes> + Send + 'static,
         B::Error: Into<Box<dyn Error + Send + Sync>>,
     {
-        let RequestHead { method, uri, headers } = head;
+        self.ensure_available()?;
 
+        let RequestHead { method, uri, headers } = head;
         let mut request = Request::new(body);
         *request.method_mut() = method.clone();
         let path = uri.path_and_query().map_or("/", |path| path.as_str());
@@ -158,8 +173,20 @@ impl ApiService {
     /// # Errors
     /// The server does not return one.
     pub(super) async fn document(&self, api: &Api, nodes: &NodeClients, path: &str) -> Result<Value, Status> {
-        let aggregator = UserInfo::new("system:aggregator", [crate::auth::MASTERS.to_owned()]);
-        self.get((api, nodes), &aggregator, path).await
+        self.get((api, nodes), &aggregator_user(), path).await
+    }
+
+    /// Requests the discovery document several times at once, so that one lost endpoint does not fail the check. As
+    /// upstream, only the status code counts.
+    ///
+    /// # Errors
+    /// In each attempt, the server cannot be reached or returns an error status.
+    pub(super) async fn check(&self, api: &Api, nodes: &NodeClients) -> Result<(), Status> {
+        let user = aggregator_user();
+        let path = format!("/apis/{}/{}", self.group, self.version);
+
+        let attempts = (0..CHECK_ATTEMPTS).map(|_| Box::pin(self.open((api, nodes), &user, &path)));
+        self.with_timeout(futures::future::select_ok(attempts)).await.map(drop)
     }
 
     /// Gets JSON on behalf of a user.
@@ -172,26 +199,40 @@ impl ApiService {
         user: &UserInfo,
         path: &str,
     ) -> Result<Value, Status> {
-        let request = Request::get(path).body(Full::new(Bytes::new())).map_err(|error| self.unreachable(&error))?;
-        let fetch = async {
-            let (head, body) = self.send(clients, user, request).await?.into_parts();
-            let body =
-                Limited::new(body, MAX_RESPONSE_BYTES).collect().await.map_err(|error| self.unreachable(&error))?;
-            let json = serde_json::from_slice::<Value>(&body.to_bytes());
+        let fetch = async { self.read(self.open(clients, user, path).await?).await };
+        let body = self.with_timeout(fetch).await?;
 
-            if head.status.is_success() {
-                return json.map_err(|error| self.unreachable(&error));
-            }
-            Err(match json.unwrap_or_default()["message"].as_str() {
-                Some(message) => Status::unavailable(message.chars().take(MAX_ERROR_CHARS).collect::<String>()),
-                None => self.unreachable(&format!("unexpected status {} for {path}", head.status)),
-            })
-        };
-
-        tokio::time::timeout(REQUEST_TIMEOUT, fetch)
-            .await
-            .unwrap_or_else(|_| Err(self.unreachable(&"request timed out")))
+        serde_json::from_slice(&body).map_err(|error| self.unreachable(&error))
     }
+
+    /// Sends a GET request, and returns the unread body of a successful response.
+    async fn open(&self, clients: (&Api, &NodeClients), user: &UserInfo, path: &str) -> Result<Incoming, Status> {
+        let request = Request::get(path).body(Full::new(Bytes::new())).map_err(|error| self.unreachable(&error))?;
+        let (head, body) = self.send(clients, user, request).await?.into_parts();
+        if head.status.is_success() {
+            return Ok(body);
+        }
+
+        let status: Value = serde_json::from_slice(&self.read(body).await?).unwrap_or_default();
+        Err(match status["message"].as_str() {
+            Some(message) => Status::unavailable(message.chars().take(MAX_ERROR_CHARS).collect::<String>()),
+            None => self.unreachable(&format!("unexpected status {} for {path}", head.status)),
+        })
+    }
+
+    async fn read(&self, body: Incoming) -> Result<Bytes, Status> {
+        let collected = Limited::new(body, MAX_RESPONSE_BYTES).collect().await;
+        collected.map(Collected::to_bytes).map_err(|error| self.unreachable(&error))
+    }
+
+    async fn with_timeout<T>(&self, request: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+        let result = tokio::time::timeout(REQUEST_TIMEOUT, request).await;
+        result.unwrap_or_else(|_| Err(self.unreachable(&"request timed out")))
+    }
+}
+
+fn aggregator_user() -> UserInfo {
+    UserInfo::new("system:aggregator", [crate::auth::MASTERS.to_owned()])
 }
 
 /// Sets the identity headers for the user and removes any that the client supplied.

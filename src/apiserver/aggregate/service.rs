@@ -2,6 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::At;
 use raftsman_state::Object;
 use serde_json::Value;
@@ -22,6 +23,8 @@ pub(crate) struct ApiService {
     pub port: u16,
     /// The CA bundle (PEM); `None` with `insecureSkipTLSVerify`.
     pub ca_bundle: Option<Vec<u8>>,
+    /// Whether the `Available` condition is true.
+    pub is_available: bool,
 }
 
 impl ApiService {
@@ -35,6 +38,8 @@ impl ApiService {
 
         let ca_bundle =
             (!spec.flag("insecureSkipTLSVerify")).then(|| STANDARD.decode(spec.text("caBundle")).unwrap_or_default());
+        let is_available = meta::condition(json, "Available").is_some_and(|current| current.text("status") == "True");
+
         vec![Self {
             name: object.key.name().to_owned(),
             group: spec.text("group").to_owned(),
@@ -45,6 +50,7 @@ impl ApiService {
             service: service.text("name").to_owned(),
             port: service.int("port").and_then(|port| u16::try_from(port).ok()).unwrap_or(443),
             ca_bundle,
+            is_available,
         }]
     }
 }

@@ -12,7 +12,7 @@ use raftsman_apimachinery::value::At;
 use raftsman_apimachinery::{meta, time};
 use raftsman_apiserver::write::Api;
 use raftsman_apiserver::{NodeClients, check_api_services};
-use raftsman_controller::{Action, Clock as _, Executor, SystemClock};
+use raftsman_controller::{Action, Clock as _, ExecuteError, Executor, SystemClock};
 use raftsman_controllers::HeartbeatTable;
 use raftsman_master_base::tables;
 use raftsman_pki::HostCredentials;
@@ -30,6 +30,8 @@ const FAILED_CHECK_REASON: &str = "FailedDiscoveryCheck";
 /// APIServices, the CRDs that get one, and the resources that locate their servers.
 const WATCHED: &[&str] = &[API_SERVICES, raftsman_registry::crd::CRDS, "services", "discovery.k8s.io/endpointslices"];
 const RESYNC_INTERVAL: Duration = Duration::from_secs(10);
+/// An APIService refuses requests while its check fails, so that is repeated sooner.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const MIN_SYNC_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Maintains the local APIServices, the `Available` condition of the others, and the ConfigMap that tells extension
@@ -75,10 +77,17 @@ impl ApiServices {
 
             checks.iter().for_each(|(object, result)| record_check(object, result.is_ok()));
             for action in plan {
-                if let Err(error) = self.executor.execute(CONTROLLER, &action).await {
-                    tracing::debug!(%error, %action, "API aggregation write failed");
+                match self.executor.execute(CONTROLLER, &action).await {
+                    Ok(_) => {}
+                    Err(ExecuteError::Rejected(error)) => {
+                        tracing::warn!(%error, %action, "API aggregation write was rejected");
+                    }
+                    Err(error) => tracing::debug!(%error, %action, "API aggregation write failed"),
                 }
             }
+
+            let all_passed = checks.iter().all(|(_, result)| result.is_ok());
+            let interval = if all_passed { RESYNC_INTERVAL } else { RETRY_INTERVAL };
 
             tokio::time::sleep(MIN_SYNC_INTERVAL).await;
             let changed = tables::changed(&**self.api.store(), WATCHED, &view);
@@ -86,7 +95,7 @@ impl ApiServices {
             tokio::select! {
                 () = changed => {}
                 Ok(()) = credentials.changed() => {}
-                () = tokio::time::sleep(RESYNC_INTERVAL) => {}
+                () = tokio::time::sleep(interval) => {}
             }
         }
     }

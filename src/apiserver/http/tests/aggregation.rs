@@ -30,6 +30,38 @@ async fn a_metrics_server_replaces_the_built_in_api_while_it_is_available() {
     }
 }
 
+#[tokio::test]
+async fn requests_are_proxied_only_while_the_api_service_is_available() {
+    let client = client().await;
+    let collection = "/apis/apiregistration.k8s.io/v1/apiservices";
+    let service = json!({
+        "metadata": { "name": "v1.example.com" },
+        "spec": {
+            "group": "example.com", "version": "v1", "groupPriorityMinimum": 100, "versionPriority": 100,
+            "insecureSkipTLSVerify": true, "service": { "namespace": "default", "name": "missing" },
+        },
+    });
+    assert_eq!(client.send("POST", collection, JSON, service.to_string()).await.code, 201);
+
+    // A request that is proxied fails on the missing Service.
+    let refused = "APIService v1.example.com is not available";
+    for (available, expected) in [(None, refused), (Some("True"), "not found"), (Some("False"), refused)] {
+        if let Some(available) = available {
+            let status = json!({ "status": { "conditions": [{ "type": "Available", "status": available }] } });
+            let path = format!("{collection}/v1.example.com/status");
+            assert_eq!(client.send("PATCH", &path, MERGE_PATCH, status.to_string()).await.code, 200);
+        }
+
+        for path in ["/apis/example.com/v1", "/apis/example.com/v1/widgets"] {
+            let response = client.send("GET", path, &[], "").await;
+            let status = response.json();
+
+            assert_eq!(response.code, 503, "{available:?} {path}: {status}");
+            assert!(status["message"].as_str().unwrap().contains(expected), "{available:?} {path}: {status}");
+        }
+    }
+}
+
 /// The text at `pointer` in each item of a list.
 fn texts<'a>(list: &'a Value, pointer: &str) -> Vec<&'a str> {
     list.as_array().unwrap().iter().map(|item| item.pointer(pointer).unwrap().as_str().unwrap()).collect()
