@@ -158,12 +158,19 @@ fn is_concurrent_modification_message(message: &str) -> bool {
     message.starts_with("Operation cannot be fulfilled")
 }
 
+/// Whether a 403 comes from authorization. Admission uses the same reason, and no role changes its decision.
+fn is_authorization_message(message: &str) -> bool {
+    message.contains("forbidden: User ")
+}
+
 fn hint(reason: &str, message: &str) -> Option<&'static str> {
     match reason {
         "Unauthorized" => Some(
             "The kubeconfig's credentials belong to another cluster or have expired; see `raftsman kubeconfig` and `raftsman pki renew-admin --help`.",
         ),
-        "Forbidden" => Some("Ask for a role that allows it, or use the admin kubeconfig."),
+        "Forbidden" if is_authorization_message(message) => {
+            Some("Ask for a role that allows it, or use the admin kubeconfig.")
+        }
         // Other conflicts carry their own advice in the message.
         "Conflict" if is_concurrent_modification_message(message) => {
             Some("The object was modified concurrently: read it again and retry.")
@@ -181,6 +188,15 @@ fn hint(reason: &str, message: &str) -> Option<&'static str> {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn a_role_is_suggested_only_if_authorization_failed() {
+        let unauthorized = r#"pods is forbidden: User "jane" cannot list resource "pods" in API group """#;
+        let not_admitted = r#"pods "web" is forbidden: exceeded quota: compute"#;
+
+        assert!(hint("Forbidden", unauthorized).is_some());
+        assert_eq!(hint("Forbidden", not_admitted), None);
+    }
 
     #[test]
     fn missing_route_is_distinguished_from_other_errors() {
