@@ -121,6 +121,11 @@ async fn shortcuts_agree_with_the_full_path_while_the_inputs_of_admission_change
         }
     }
 
-    assert_eq!(idle_plugins, BTreeSet::from(UNRELATED_PLUGINS), "a plugin needs an entry in {INPUTS_FILE}");
+    let unrelated = BTreeSet::from(UNRELATED_PLUGINS);
+    let misplaced: Vec<_> = idle_plugins.symmetric_difference(&unrelated).collect();
+    assert!(
+        misplaced.is_empty(),
+        "{misplaced:?} must either act on an entry in {INPUTS_FILE}, or be in UNRELATED_PLUGINS"
+    );
     assert!(shortcuts > 5 * inputs.len(), "only {shortcuts} writes took a shortcut");
 }
