@@ -15,6 +15,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// An object of any kind can have a megabyte.
 const PAGE_SIZE: usize = 50;
@@ -168,9 +169,12 @@ async fn list_and_watch(
         next = list.metadata.next;
     };
     on_change(Change::Replace(items));
+
     loop {
+        let started = Instant::now();
         match watch(client, source, quota, &mut version, on_change).await {
-            Ok(true) if !quota.needs_list(source.id()) => {}
+            // A master without a quorum ends every watch at once.
+            Ok(true) if !quota.needs_list(source.id()) => tokio::time::sleep_until(started + RETRY_DELAY).await,
             Ok(_) => return Ok(()),
             Err(error) => {
                 tracing::debug!("{}: {error:#}", source.path);
@@ -238,4 +242,35 @@ fn query(pairs: &[(&str, &str)]) -> String {
 
 fn get(path: &str, query: &str) -> Result<Request<Vec<u8>>, http::Error> {
     Request::get(format!("{path}?{query}")).body(Vec::new())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use http::Response;
+    use kube::client::Body;
+    use std::convert::Infallible;
+    use tokio::sync::mpsc;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_watch_that_ends_at_once_is_repeated_after_a_delay() {
+        let (sender, mut watch_starts) = mpsc::unbounded_channel();
+        let server = tower::service_fn(move |request: Request<Body>| {
+            let is_watch = request.uri().query().is_some_and(|query| query.contains("watch=true"));
+            if is_watch {
+                sender.send(Instant::now()).unwrap();
+            }
+
+            let body = if is_watch { "" } else { r#"{"metadata":{"resourceVersion":"1"}}"# };
+            std::future::ready(Ok::<_, Infallible>(Response::new(Body::from(body.as_bytes().to_vec()))))
+        });
+
+        let client = Client::new(server, "default");
+        let quota = Arc::new(ObjectQuota::new(1 << 20));
+        tokio::spawn(reflect(client, ListWatch::all("/api/v1/services"), quota, drop));
+
+        let first = watch_starts.recv().await.unwrap();
+        let second = watch_starts.recv().await.unwrap();
+        assert_eq!(second - first, RETRY_DELAY);
+    }
 }
