@@ -6,9 +6,17 @@ on_lan() { nsenter --net="/run/netns/$lan_name" "$@"; }
 # is_running NAME: whether the daemon of this PID file is alive. Its command line tells it from a process that reuses the PID.
 is_running() { [ -s "$state/$1.pid" ] && grep -qsF "$state/" "/proc/$(cat "$state/$1.pid")/cmdline"; }
 
+# A killed process loses its command line before it closes its files, such as QEMU's tap device. It may then stay a zombie.
+has_live_thread() { grep -qs '^State:.[^ZX]' "/proc/$1"/task/*/status; }
+
 kill_daemon() {
-  if is_running "$1"; then kill -KILL "$(cat "$state/$1.pid")"; fi
-  while is_running "$1"; do sleep 0.1; done
+  local pid
+  if is_running "$1"; then
+    pid=$(cat "$state/$1.pid")
+    kill -KILL "$pid"
+    while has_live_thread "$pid"; do sleep 0.1; done
+  fi
+
   rm -f "$state/$1.pid"
 }
 
