@@ -26,7 +26,16 @@ def value_class(value: Any) -> str:
     return "value" if value else "empty"
 
 
+def applies_null_replicas(step: Step) -> bool:
+    spec = step.body.get("spec") if step.verb in ("scale/apply", "scale/force") else None
+    return isinstance(spec, dict) and spec.get("replicas", ABSENT) is None
+
+
 def group_of(resource: Resource, step: Step, difference: Difference, policy: Any) -> str:
+    # Any part of the response can differ then, because only kube-apiserver writes.
+    if applies_null_replicas(step):
+        return "null-replicas"
+
     cause = NESTED_SCHEMA.sub(".*", difference.cause)
     if resource.crd:
         prefix = "Mutated" if "mutatingadmissionpolicies" in (policy or {}) else "Custom"

@@ -26,7 +26,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--manifests", type=Path, help="send this directory instead of generated objects")
     parser.add_argument("--replay", type=Path, help="send the examples of this report instead of generated objects")
     parser.add_argument("--cases", type=Path, nargs="+", help="only check these regression tables on both servers")
-    parser.add_argument("--strict", action="store_true", help="report the intended differences too")
+    parser.add_argument("--strict", action="store_true", help="report the intended and known differences too")
     parser.add_argument("--report", type=Path, help="write the differences and their requests to this JSON file")
     return parser.parse_args()
 
@@ -42,7 +42,7 @@ def run_rounds(runner: Runner, resources: list[Resource], arguments: argparse.Na
 
 
 def summary(runner: Runner) -> str:
-    return f"{runner.codes.total()} requests, {runner.differing_requests} with differences, in {len(runner.findings)} groups"
+    return f"{runner.codes.total()} requests, {runner.differing_requests} with differences, {len(runner.findings)} new groups"
 
 
 def save_report(runner: Runner, file: Path | None) -> None:
@@ -58,6 +58,8 @@ def print_report(runner: Runner) -> None:
             print(f"  {key}: {json.dumps(finding[key]):.600}")
     for pattern, count in runner.excused.most_common():
         print(f"documented difference {pattern}: {count} times")
+    for pattern, count in runner.known_counts.most_common():
+        print(f"known difference {pattern}: {count} times")
     print(f"{summary(runner)}; codes: {dict(runner.codes)}")
 
 

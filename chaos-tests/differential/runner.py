@@ -128,7 +128,9 @@ class Runner:
         version = servers[0].send("GET", "/version").body
         self.intended = [] if strict else documented_causes("Intended differences")
         self.intended += documented_causes(f"Changes since Kubernetes {version['major']}.{version['minor']}")
+        self.known = [] if strict else documented_causes("Known differences")
         self.excused: Counter[str] = Counter()
+        self.known_counts: Counter[str] = Counter()
         self.codes: Counter[int] = Counter()
         self.differing_requests = 0
         self.findings: dict[str, Any] = {}
@@ -137,6 +139,11 @@ class Runner:
     def is_intended(self, resource: Resource, difference: Difference) -> bool:
         patterns = [pattern for pattern in self.intended if re.search(pattern, f"{resource.kind} {difference.cause}")]
         self.excused.update(patterns[:1])
+        return bool(patterns)
+
+    def is_known(self, resource: Resource, group: str) -> bool:
+        patterns = [pattern for pattern in self.known if re.search(pattern, f"{resource.kind} {group}")]
+        self.known_counts.update(patterns[:1])
         return bool(patterns)
 
     def parent_differences(self, resource: Resource, name: str, scale: Step, bodies: list[Any]) -> list[Difference]:
@@ -196,6 +203,9 @@ class Runner:
         sent = steps[:len(codes)]
         by_group = {group_of(resource, sent[-1], difference, self.active_policy): difference for difference in differences}
         for group, difference in by_group.items():
+            if self.is_known(resource, group):
+                continue
+
             if group not in self.findings:
                 smallest = self.smallest_example(resource, sent, name, group)
                 self.findings[group] = asdict(difference) | {
