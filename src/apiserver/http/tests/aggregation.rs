@@ -5,23 +5,28 @@ use serde_json::{Value, json};
 
 const JSON: &[(&str, &str)] = &[("content-type", "application/json")];
 const MERGE_PATCH: &[(&str, &str)] = &[("content-type", "application/merge-patch+json")];
+const API_SERVICES: &str = "/apis/apiregistration.k8s.io/v1/apiservices";
+
+/// An APIService whose Service does not exist.
+fn api_service(group: &str, version: &str) -> Value {
+    json!({
+        "metadata": { "name": format!("{version}.{group}") },
+        "spec": {
+            "group": group, "version": version, "groupPriorityMinimum": 100, "versionPriority": 100,
+            "insecureSkipTLSVerify": true, "service": { "namespace": "default", "name": "missing" },
+        },
+    })
+}
 
 #[tokio::test]
 async fn a_metrics_server_replaces_the_built_in_api_while_it_is_available() {
     let c = client().await;
-    let collection = "/apis/apiregistration.k8s.io/v1/apiservices";
-    let service = json!({
-        "metadata": { "name": "v1beta1.metrics.k8s.io" },
-        "spec": {
-            "group": "metrics.k8s.io", "version": "v1beta1", "groupPriorityMinimum": 100, "versionPriority": 100,
-            "insecureSkipTLSVerify": true, "service": { "namespace": "default", "name": "missing" },
-        },
-    });
-    assert_eq!(c.send("POST", collection, JSON, service.to_string()).await.code, 201);
+    let service = api_service("metrics.k8s.io", "v1beta1");
+    assert_eq!(c.send("POST", API_SERVICES, JSON, service.to_string()).await.code, 201);
 
     for (available, expected) in [("False", 200), ("True", 503), ("False", 200)] {
         let status = json!({ "status": { "conditions": [{ "type": "Available", "status": available }] } });
-        let path = format!("{collection}/v1beta1.metrics.k8s.io/status");
+        let path = format!("{API_SERVICES}/v1beta1.metrics.k8s.io/status");
         assert_eq!(c.send("PATCH", &path, MERGE_PATCH, status.to_string()).await.code, 200);
 
         assert_eq!(c.send("GET", "/apis/metrics.k8s.io/v1beta1/nodes", &[], "").await.code, expected);
@@ -33,22 +38,15 @@ async fn a_metrics_server_replaces_the_built_in_api_while_it_is_available() {
 #[tokio::test]
 async fn requests_are_proxied_only_while_the_api_service_is_available() {
     let client = client().await;
-    let collection = "/apis/apiregistration.k8s.io/v1/apiservices";
-    let service = json!({
-        "metadata": { "name": "v1.example.com" },
-        "spec": {
-            "group": "example.com", "version": "v1", "groupPriorityMinimum": 100, "versionPriority": 100,
-            "insecureSkipTLSVerify": true, "service": { "namespace": "default", "name": "missing" },
-        },
-    });
-    assert_eq!(client.send("POST", collection, JSON, service.to_string()).await.code, 201);
+    let service = api_service("example.com", "v1");
+    assert_eq!(client.send("POST", API_SERVICES, JSON, service.to_string()).await.code, 201);
 
     // A request that is proxied fails on the missing Service.
     let refused = "APIService v1.example.com is not available";
     for (available, expected) in [(None, refused), (Some("True"), "not found"), (Some("False"), refused)] {
         if let Some(available) = available {
             let status = json!({ "status": { "conditions": [{ "type": "Available", "status": available }] } });
-            let path = format!("{collection}/v1.example.com/status");
+            let path = format!("{API_SERVICES}/v1.example.com/status");
             assert_eq!(client.send("PATCH", &path, MERGE_PATCH, status.to_string()).await.code, 200);
         }
 
@@ -83,7 +81,7 @@ async fn discovery_is_ordered_by_priority() {
         let metadata = json!({ "name": format!("{version}.{group}") });
         let service = json!({ "metadata": metadata, "spec": spec }).to_string();
 
-        let created = client.send("POST", "/apis/apiregistration.k8s.io/v1/apiservices", JSON, service).await;
+        let created = client.send("POST", API_SERVICES, JSON, service).await;
         assert_eq!(created.code, 201, "{}", created.json());
     }
 
