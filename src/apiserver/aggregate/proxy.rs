@@ -176,7 +176,7 @@ impl ApiService {
         self.get((api, nodes), &aggregator_user(), path).await
     }
 
-    /// Requests the discovery document several times at once, so that one lost endpoint does not fail the check. As
+    /// Requests the discovery document several times at once, so that one lost endpoint rarely fails the check. As
     /// upstream, only the status code counts.
     ///
     /// # Errors

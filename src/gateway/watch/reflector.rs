@@ -173,9 +173,14 @@ async fn list_and_watch(
     loop {
         let started = Instant::now();
         match watch(client, source, quota, &mut version, on_change).await {
-            // A master without a quorum ends every watch at once.
-            Ok(true) if !quota.needs_list(source.id()) => tokio::time::sleep_until(started + RETRY_DELAY).await,
-            Ok(_) => return Ok(()),
+            Ok(can_resume) => {
+                // Every watch can end at once, as on a master without a quorum.
+                tokio::time::sleep_until(started + RETRY_DELAY).await;
+
+                if !can_resume || quota.needs_list(source.id()) {
+                    return Ok(());
+                }
+            }
             Err(error) => {
                 tracing::debug!("{}: {error:#}", source.path);
                 tokio::time::sleep(RETRY_DELAY).await;
@@ -252,8 +257,8 @@ mod tests {
     use std::convert::Infallible;
     use tokio::sync::mpsc;
 
-    #[tokio::test(start_paused = true)]
-    async fn a_watch_that_ends_at_once_is_repeated_after_a_delay() {
+    /// The time between the first two watches, if the server responds to each with `events` and ends it.
+    async fn watch_interval(events: &'static str) -> Duration {
         let (sender, mut watch_starts) = mpsc::unbounded_channel();
         let server = tower::service_fn(move |request: Request<Body>| {
             let is_watch = request.uri().query().is_some_and(|query| query.contains("watch=true"));
@@ -261,7 +266,7 @@ mod tests {
                 sender.send(Instant::now()).unwrap();
             }
 
-            let body = if is_watch { "" } else { r#"{"metadata":{"resourceVersion":"1"}}"# };
+            let body = if is_watch { events } else { r#"{"metadata":{"resourceVersion":"1"}}"# };
             std::future::ready(Ok::<_, Infallible>(Response::new(Body::from(body.as_bytes().to_vec()))))
         });
 
@@ -271,6 +276,14 @@ mod tests {
 
         let first = watch_starts.recv().await.unwrap();
         let second = watch_starts.recv().await.unwrap();
-        assert_eq!(second - first, RETRY_DELAY);
+        second - first
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_watch_that_ends_at_once_is_repeated_after_a_delay() {
+        let expired = r#"{"type":"ERROR","object":{"status":"Failure","reason":"Expired","code":410}}"#;
+
+        assert_eq!(watch_interval("").await, RETRY_DELAY);
+        assert_eq!(watch_interval(expired).await, RETRY_DELAY);
     }
 }
