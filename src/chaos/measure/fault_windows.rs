@@ -152,13 +152,28 @@ impl<'a> FaultWindows<'a> {
             let detection = if is_stalled_leader { DISK_STALL_TIMEOUT } else { Duration::ZERO };
             let near_transition = settling(span.started, span.injected.saturating_add(detection))
                 || settling(healed, healed)
-                || settling(ready.max(healed), recovered_at(span));
+                || settling(ready.max(healed), recovered_at(span))
+                || self.is_near_full_disk_failover(span, at, until);
 
             (hit && during_fault)
                 || (span.impact.api && (near_transition || (span.impact.slow && self.hit_leader(span) && during_fault)))
         });
 
         direct.or_else(|| self.quorum_loss(at, until))
+    }
+
+    /// A leader whose disk is full keeps working until a write needs more space, which can be at any time during the
+    /// fault. Requests fail from then until its successor is known.
+    fn is_near_full_disk_failover(&self, span: &FaultSpan, at: Duration, until: Duration) -> bool {
+        let terms_of_target = self.terms.iter().filter(|term| span.impact.hosts.contains(&term.leader));
+        let mut failovers =
+            terms_of_target.map(|term| term.until).filter(|end| (span.started..=recovered_at(span)).contains(end));
+
+        let is_near = |failover: Duration| {
+            overlaps(at, until, failover.saturating_sub(API_SETTLE_PERIOD), failover.saturating_add(API_SETTLE_PERIOD))
+        };
+
+        span.kind == "full-disk" && failovers.any(is_near)
     }
 
     /// Returns one of the responsible faults if so many masters were hit at once that quorum was lost.
@@ -358,6 +373,21 @@ mod tests {
         assert!(at("hung-disk", "m1", 107) && !at("hung-disk", "m1", 111));
         assert!(!at("hung-disk", "m2", 107), "a follower");
         assert!(!at("kill", "m1", 107));
+    }
+
+    #[test]
+    fn leader_with_a_full_disk_is_excused_around_its_failover() {
+        let at = |kind: &str, host, until, at| {
+            let fault = FaultSpan { kind: kind.to_owned(), ..span(host, 170, until) };
+            excused(vec![fault], Stream::Vip, "", at).is_some()
+        };
+
+        assert!(at("full-disk", "m1", 230, 198) && at("full-disk", "m1", 230, 203));
+        assert!(!at("full-disk", "m1", 230, 190), "the failover took too long");
+        assert!(!at("full-disk", "m1", 230, 210), "the successor must serve");
+        assert!(!at("full-disk", "m1", 185, 198), "the disk had space again");
+        assert!(!at("full-disk", "m2", 230, 198), "the successor's disk");
+        assert!(!at("read-only-disk", "m1", 230, 198), "this fault takes effect at once");
     }
 
     #[test]
