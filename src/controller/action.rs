@@ -172,7 +172,7 @@ impl Action {
             Self::Patch { .. } => "patch",
             Self::Delete { .. } => "delete",
             Self::Event(_) => "record",
-            Self::Query { .. } => "ask",
+            Self::Query { .. } => "query",
             Self::Bind { .. } => "bind",
             Self::AssignPodCidr { .. } => "assign",
         }
@@ -219,7 +219,7 @@ impl fmt::Display for Action {
             Self::Event(event) => {
                 write!(f, "event {} {} {}: {}", event.regarding.key, event.kind.as_str(), event.reason, event.message)
             }
-            Self::Query { about, request } => write!(f, "ask about {about} {request}"),
+            Self::Query { about, request } => write!(f, "query for {about} {request}"),
             Self::Bind { pod, node, .. } => write!(f, "bind {pod} to {node}"),
             Self::AssignPodCidr { node, cidrs, .. } => write!(f, "assign {node} {}", cidrs.join(",")),
         }

@@ -66,8 +66,7 @@ impl Controller for NamespaceController {
         }
 
         let content = Content::collect(view, key.name());
-        // "ask" is the verb of the query in `purge_aggregated`.
-        let failure = now.failure.as_deref().filter(|failure| matches!(failure.verb, "delete" | "ask"));
+        let failure = now.failure.as_deref().filter(|failure| matches!(failure.verb, "delete" | "query"));
         let status = content.status(namespace.status.clone().unwrap_or_default(), failure, Time(now.time));
         let status_patch = patch::status(&namespace.status, &status).map(|patch| Action::merge_status(&object, patch));
 
@@ -391,12 +390,12 @@ mod tests {
         };
 
         // The test cluster rejects every `Query`.
-        assert_eq!(verbs(&cluster.step(&NamespaceController, &key)), [["ask", "update"]]);
+        assert_eq!(verbs(&cluster.step(&NamespaceController, &key)), [["query", "update"]]);
 
-        let failure = Failure { verb: "ask", message: "APIService v1.example.com is down".to_owned() };
+        let failure = Failure { verb: "query", message: "APIService v1.example.com is down".to_owned() };
         let now = Now { failure: Some(Arc::new(failure)), ..cluster.now() };
         let plan = NamespaceController.plan(&cluster.view(), &key, &now);
-        assert_eq!(verbs(&plan), [["patch", "ask"]]);
+        assert_eq!(verbs(&plan), [["patch", "query"]]);
         assert!(plan.to_string().contains("v1.example.com is down"), "{plan}");
 
         let cursor = cluster.view().revision();
@@ -405,7 +404,7 @@ mod tests {
         let changes = view.changes_after(&NAMESPACES, cursor).into_iter().flatten();
         let woken: Vec<usize> = changes.map(|change| NamespaceController.affected_keys(change, &view).len()).collect();
         assert_eq!(woken, [0], "the status patch must not cut the backoff short");
-        assert_eq!(verbs(&NamespaceController.plan(&view, &key, &now)), [["ask", "update"]]);
+        assert_eq!(verbs(&NamespaceController.plan(&view, &key, &now)), [["query", "update"]]);
     }
 
     #[test]

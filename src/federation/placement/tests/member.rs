@@ -148,7 +148,7 @@ fn member_refuses_a_manifest_for_another_namespace() {
 #[test]
 fn member_reports_a_rejected_write_and_retries() {
     let (mut member, work) = member();
-    let failure = Some(Arc::new(Failure { verb: "ask", message: "forbidden".to_owned() }));
+    let failure = Some(Arc::new(Failure { verb: "query", message: "forbidden".to_owned() }));
     let now = Now { failure, ..member.now() };
     let plan = WorkController.plan(&member.view(), &work, &now);
     let actions: Vec<&Action> = plan.actions().collect();
