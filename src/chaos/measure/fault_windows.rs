@@ -18,6 +18,9 @@ pub const NODE_SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A leader whose disk hangs keeps leading for this long, and then gives up leadership and the virtual IP.
 const DISK_STALL_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// A leader whose storage fails must be seen to have a successor within this time.
+const STORAGE_FAILOVER_TIME: Duration = Duration::from_secs(2);
+
 /// A fault that was never healed counts as ended this long after its injection, so that it does not excuse the rest of
 /// the run. Longer than any generated fault lasts.
 const MAX_UNHEALED_DURATION: Duration = Duration::from_secs(120);
@@ -153,7 +156,9 @@ impl<'a> FaultWindows<'a> {
             let near_transition = settling(span.started, span.injected.saturating_add(detection))
                 || settling(healed, healed)
                 || settling(ready.max(healed), recovered_at(span))
-                || self.is_near_full_disk_failover(span, at, until);
+                || self
+                    .full_disk_failover(span)
+                    .is_some_and(|failover| settling(failover.saturating_sub(STORAGE_FAILOVER_TIME), failover));
 
             (hit && during_fault)
                 || (span.impact.api && (near_transition || (span.impact.slow && self.hit_leader(span) && during_fault)))
@@ -162,18 +167,21 @@ impl<'a> FaultWindows<'a> {
         direct.or_else(|| self.quorum_loss(at, until))
     }
 
-    /// A leader whose disk is full keeps working until a write needs more space, which can be at any time during the
-    /// fault. Requests fail from then until its successor is known.
-    fn is_near_full_disk_failover(&self, span: &FaultSpan, at: Duration, until: Duration) -> bool {
-        let terms_of_target = self.terms.iter().filter(|term| span.impact.hosts.contains(&term.leader));
-        let mut failovers =
-            terms_of_target.map(|term| term.until).filter(|end| (span.started..=recovered_at(span)).contains(end));
+    /// When a leader with a full disk was replaced. It keeps working until a write needs more space, which can be at
+    /// any time during the fault. It then exits, so only its last term counts.
+    fn full_disk_failover(&self, span: &FaultSpan) -> Option<Duration> {
+        if span.kind != "full-disk" {
+            return None;
+        }
 
-        let is_near = |failover: Duration| {
-            overlaps(at, until, failover.saturating_sub(API_SETTLE_PERIOD), failover.saturating_add(API_SETTLE_PERIOD))
-        };
+        let is_target = |term: &LeaderTerm| span.impact.hosts.contains(&term.leader);
+        let fault_period = span.started..=recovered_at(span);
 
-        span.kind == "full-disk" && failovers.any(is_near)
+        self.terms
+            .windows(2)
+            .filter(|pair| is_target(&pair[0]) && !is_target(&pair[1]))
+            .map(|pair| pair[1].from)
+            .rfind(|failover| fault_period.contains(failover))
     }
 
     /// Returns one of the responsible faults if so many masters were hit at once that quorum was lost.
@@ -383,11 +391,31 @@ mod tests {
         };
 
         assert!(at("full-disk", "m1", 230, 198) && at("full-disk", "m1", 230, 203));
-        assert!(!at("full-disk", "m1", 230, 190), "the failover took too long");
+        assert!(!at("full-disk", "m1", 230, 196), "the failover took too long");
         assert!(!at("full-disk", "m1", 230, 210), "the successor must serve");
         assert!(!at("full-disk", "m1", 185, 198), "the disk had space again");
         assert!(!at("full-disk", "m2", 230, 198), "the successor's disk");
         assert!(!at("read-only-disk", "m1", 230, 198), "this fault takes effect at once");
+    }
+
+    #[test]
+    fn only_the_last_replacement_of_a_leader_with_a_full_disk_counts() {
+        let failover = |leaders: &[&str]| {
+            let sample = |(term, leader): (u64, &&str)| LeaderSample {
+                at: seconds(100 + 10 * term),
+                reporter: "m3".to_owned(),
+                leader: Some((*leader).to_owned()),
+                term,
+            };
+            let leader_samples = (0..).zip(leaders).map(sample).collect();
+            let fault = FaultSpan { kind: "full-disk".to_owned(), ..span("m1", 100, 200) };
+            let record = RunRecord { leader_samples, ..RunRecord::default() };
+
+            FaultWindows::new(&record).full_disk_failover(&fault)
+        };
+
+        assert_eq!(failover(&["m1", "m1", "m1"]), None);
+        assert_eq!(failover(&["m1", "m2", "m1", "m3", "m2"]), Some(seconds(130)));
     }
 
     #[test]
