@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# peer.sh DIR: runs etcd and kube-apiserver from the PATH until it is terminated, and writes DIR/admin.kubeconfig once they
-# are ready. The ports are fixed, so run it under scripts/isolate.sh.
+# peer.sh DIR [FLAG...]: runs etcd and kube-apiserver from the PATH until it is terminated, and writes DIR/admin.kubeconfig
+# once they are ready. The flags are for kube-apiserver. The ports are fixed, so run it under scripts/isolate.sh.
 set -euo pipefail
 mkdir -p "$1"
 cd "$1"
@@ -29,7 +29,7 @@ kube-apiserver --etcd-servers=http://127.0.0.1:2379 --cert-dir=. --bind-address=
   --token-auth-file=tokens.csv --authorization-mode=RBAC --allow-privileged --service-cluster-ip-range=10.96.0.0/16 \
   --service-account-issuer=https://kubernetes.default.svc --service-account-key-file=tokens.key \
   --service-account-signing-key-file=tokens.key --feature-gates="$(printf '%s=true,' "${gates[@]}")" \
-  --enable-priority-and-fairness=false \
+  --enable-priority-and-fairness=false "${@:2}" \
   --runtime-config=certificates.k8s.io/v1beta1=true --disable-admission-plugins=TaintNodesByCondition >apiserver.log 2>&1 &
 
 cat >starting.kubeconfig <<END

@@ -1,4 +1,4 @@
-"""One round of generated requests: a few sequences for each kind. The seed alone determines them."""
+"""One round of generated requests: a few sequences for each kind. The seed and the servers' responses determine them."""
 
 import re
 import uuid

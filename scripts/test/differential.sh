@@ -6,7 +6,8 @@ set -euo pipefail
 directory=$(mktemp -d)
 trap 'jobs -pr | xargs -r kill; wait; rm -rf "$directory"' EXIT
 
-chaos-tests/differential/peer.sh "$directory/kubernetes" &
+# kube-apiserver first tries an update on its cached object. If that is stale, the response has that attempt's warnings too.
+chaos-tests/differential/peer.sh "$directory/kubernetes" --watch-cache=false &
 "$RAFTSMAN" up --api-only --dir "$directory/raftsman" --controllers=none --service-cluster-ip-range=10.96.0.0/16 &
 
 kubeconfigs=("$directory"/{kubernetes,raftsman}/admin.kubeconfig)
