@@ -120,6 +120,12 @@ def remove(server: Server, resource: Resource, name: str) -> None:
         server.send("PATCH", path, {"metadata": {"finalizers": None}}, "merge-patch+json")
 
 
+def accepts_default_priority_class(server: Server, resource: Resource) -> bool:
+    """kube-apiserver looks for another default in an informer's cache, which may still hold one that was deleted."""
+    probe = Step("dry-run", {"value": 0, "globalDefault": True})
+    return send(server, resource, "probe", probe).code == 201
+
+
 class Runner:
     def __init__(self, servers: list[Server], shrink_attempts: int, strict: bool) -> None:
         self.servers = servers
@@ -190,6 +196,10 @@ class Runner:
         if steps[0].verb != "dry-run" and not is_deleted:
             for server in created_on:
                 remove(server, resource, name)
+
+        if resource.kind == "PriorityClass" and created_on:
+            self.wait_until("no PriorityClass is the default", lambda server: accepts_default_priority_class(server, resource))
+
         return codes, unintended
 
     def check(self, resource: Resource, steps: list[Step], origin: str, name: str = "") -> bool:
