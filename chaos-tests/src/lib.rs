@@ -14,6 +14,7 @@ pub mod cluster;
 mod csi_driver;
 pub mod endurance;
 pub mod faults;
+mod interference;
 pub mod lab;
 pub mod measurements;
 mod recovery;

@@ -3,6 +3,7 @@
 
 use crate::cluster::Cluster;
 use crate::faults::{Fault, NoTarget, Unconfirmed, build};
+use crate::interference::{explains_disk_error, explains_failed_heal, explains_no_response, is_disturbed};
 use crate::invariants::{Event, Observation};
 use crate::lab::{Claim, HostResource, Lab, MasterClients};
 use crate::record::{Dashboard, FaultImpact, FaultSpan, RunRecord};
@@ -22,8 +23,6 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 /// A restarted host excuses failures until it is operational, but for at most this long.
 const HOST_STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 const HEAL_RETRY_DELAY: Duration = Duration::from_secs(1);
-/// A fault may still disturb the masters for this long after it ends.
-const SETTLE_PERIOD: Duration = Duration::from_secs(5);
 
 /// The load on the cluster during a schedule.
 pub struct Load {
@@ -211,36 +210,6 @@ fn leader(record: &RunRecord) -> Option<String> {
     record.leader_samples.iter().filter(|lead| lead.leader.is_some()).max_by_key(|lead| lead.term)?.leader.clone()
 }
 
-/// The faults other than `except` that disturb the masters now or did so recently.
-fn disturbances(record: &RunRecord, except: usize, now: Duration) -> impl Iterator<Item = &FaultSpan> {
-    let recent = move |span: &FaultSpan| span.recovered_at().saturating_add(SETTLE_PERIOD) >= now;
-    let others = record.faults.iter().enumerate().filter(move |(at, _)| *at != except);
-    others.map(|(_, span)| span).filter(move |span| span.impact.api && span.started <= now && recent(span))
-}
-
-fn is_disturbed(record: &RunRecord, except: usize, now: Duration) -> bool {
-    disturbances(record, except, now).next().is_some()
-}
-
-/// Whether another fault explains why healing fault `at` failed. Faults that are also failing to heal are ignored, so
-/// that two of them cannot excuse each other.
-fn explains_failed_heal(record: &RunRecord, at: usize, now: Duration) -> bool {
-    disturbances(record, at, now).any(|span| span.error.is_none())
-}
-
-/// Whether another fault may have kept the hosts of fault `at` from responding since it started. A master's response
-/// also depends on the other masters.
-fn explains_no_response(record: &RunRecord, at: usize) -> bool {
-    let Some(span) = record.faults.get(at) else { return false };
-
-    let is_recent = |other: &FaultSpan| other.recovered_at().saturating_add(SETTLE_PERIOD) >= span.started;
-    let affects_hosts =
-        |other: &FaultSpan| !other.targets.is_disjoint(&span.targets) || (other.impact.api && span.impact.api);
-    let mut others = record.faults.iter().filter(|other| !std::ptr::eq(*other, span) && other.skipped.is_none());
-
-    others.any(|other| is_recent(other) && affects_hosts(other))
-}
-
 /// A fault together with the claim on its resources, or the reason why they could not be claimed.
 struct PreparedFault {
     fault: Box<dyn Fault>,
@@ -322,8 +291,11 @@ fn run_step(
     let skipped = injected.as_ref().err().filter(is_no_target).map(|error| format!("{error:#}"));
     // A request that the cluster rejects during another fault may still have taken partial effect, and so may disturb
     // it too.
-    let rejected =
-        injected.is_err() && fault.is_cluster_request() && is_disturbed(&context.record.lock(), at, context.now());
+    let is_explained = |error: &anyhow::Error| {
+        let record = context.record.lock();
+        is_disturbed(&record, at, from) || explains_disk_error(&record, at, from, error)
+    };
+    let rejected = fault.is_cluster_request() && injected.as_ref().is_err_and(is_explained);
 
     let end = (started + Duration::from_millis(step.for_ms)).min(run_end);
     if injected.is_ok() && fault.lasts_until_healed() {
@@ -341,7 +313,7 @@ fn run_step(
 
     let inject_error = injected.err().filter(|_| !rejected || healed.is_err());
     if rejected && inject_error.is_none() {
-        context.note(format!("{description}: rejected while other faults disturbed the masters"));
+        context.note(format!("{description}: rejected while other faults disturbed the cluster"));
     }
     let errors: Vec<String> = inject_error.into_iter().chain(healed.err()).map(|error| format!("{error:#}")).collect();
     let error = (!errors.is_empty()).then(|| errors.join("; "));
@@ -464,9 +436,12 @@ fn heal(fault: &mut dyn Fault, lab: &Lab, context: &Context, at: usize) -> Resul
             return Ok(());
         };
 
-        let should_retry = fault.is_cluster_request()
-            && elapsed < fault.heal_timeout()
-            && explains_failed_heal(&context.record.lock(), at, context.now());
+        let now = context.now();
+        let record = context.record.lock();
+        let is_explained = explains_failed_heal(&record, at, now) || explains_disk_error(&record, at, now, &error);
+        drop(record);
+
+        let should_retry = fault.is_cluster_request() && elapsed < fault.heal_timeout() && is_explained;
         if !should_retry {
             return Err(error.context(format!("healing failed repeatedly; first error: {first}")));
         }
@@ -498,53 +473,5 @@ mod tests {
 
         events.extend(delivered(1, 7));
         assert!(caught_up(&events));
-    }
-
-    #[test]
-    fn ended_fault_disturbs_briefly_and_never_itself() {
-        let impact = FaultImpact { api: true, ..FaultImpact::default() };
-        let started = Duration::from_secs(10);
-        let healed = Some(Duration::from_secs(20));
-        let record = RunRecord {
-            faults: vec![FaultSpan { started, healed, impact, ..FaultSpan::default() }],
-            ..RunRecord::default()
-        };
-        let at = |except, second| is_disturbed(&record, except, Duration::from_secs(second));
-        assert!(at(1, 15) && at(1, 24) && !at(1, 26) && !at(1, 9) && !at(0, 15));
-    }
-
-    #[test]
-    fn only_a_recent_fault_that_affects_the_host_explains_no_response() {
-        let fault = |host: &str, second: u64| FaultSpan {
-            started: Duration::from_secs(second),
-            healed: Some(Duration::from_secs(second + 5)),
-            impact: FaultImpact::from_process(host),
-            targets: [host.to_owned()].into(),
-            ..FaultSpan::default()
-        };
-        let is_explained = |host: &str, other: FaultSpan| {
-            explains_no_response(&RunRecord { faults: vec![other, fault(host, 30)], ..RunRecord::default() }, 1)
-        };
-
-        assert!(is_explained("n1", fault("n1", 28)));
-        assert!(is_explained("m1", fault("m2", 28)));
-        assert!(!is_explained("n1", fault("n1", 10)));
-        assert!(!is_explained("n1", fault("m1", 28)));
-        assert!(!is_explained("m1", fault("n1", 28)));
-    }
-
-    #[test]
-    fn faults_that_fail_to_heal_do_not_excuse_each_other() {
-        let active = |error: Option<&str>| FaultSpan {
-            impact: FaultImpact { api: true, ..FaultImpact::default() },
-            error: error.map(str::to_owned),
-            ..FaultSpan::default()
-        };
-        let now = Duration::from_secs(100);
-        let mut record =
-            RunRecord { faults: vec![active(Some("no quorum")), active(Some("no quorum"))], ..RunRecord::default() };
-        assert!(!explains_failed_heal(&record, 0, now) && !explains_failed_heal(&record, 1, now));
-        record.faults.push(active(None));
-        assert!(explains_failed_heal(&record, 0, now));
     }
 }
