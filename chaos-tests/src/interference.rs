@@ -1,11 +1,12 @@
 //! Decides whether concurrent faults explain why a fault could not be injected or healed.
 
 use crate::record::{FaultSpan, RunRecord};
-use raftsman_chaos::measure::fault_windows::breaks_disk;
 use std::time::Duration;
 
 /// A fault may still disturb the masters for this long after it ends.
 const SETTLE_PERIOD: Duration = Duration::from_secs(5);
+/// The kinds of faults under which a host's file operations fail.
+const DISK_ERROR_FAULTS: [&str; 4] = ["power-cut", "failed-disk", "read-only-disk", "full-disk"];
 
 /// The faults other than `except` that are active now or were recently.
 fn recent_faults(record: &RunRecord, except: usize, now: Duration) -> impl Iterator<Item = &FaultSpan> {
@@ -43,12 +44,14 @@ pub(crate) fn explains_no_response(record: &RunRecord, at: usize) -> bool {
 }
 
 /// Whether the error of fault `at` names a file on a disk that another fault has broken. A command that changes a local
-/// cluster's hosts updates the configuration file of each.
+/// cluster's hosts updates the files of each.
 pub(crate) fn explains_disk_error(record: &RunRecord, at: usize, now: Duration, error: &anyhow::Error) -> bool {
     let message = format!("{error:#}");
-    let is_named = |host: &str| message.contains(&format!("/{host}/config.yaml: "));
+    let is_named = |host: &str| message.contains(&format!("/{host}/"));
 
-    recent_faults(record, at, now).any(|span| span.targets.iter().any(|host| breaks_disk(span, host) && is_named(host)))
+    recent_faults(record, at, now)
+        .filter(|span| DISK_ERROR_FAULTS.contains(&span.kind.as_str()))
+        .any(|span| span.targets.iter().any(|host| is_named(host)))
 }
 
 #[cfg(test)]
@@ -122,6 +125,6 @@ mod tests {
         assert!(is_explained("power-cut", "n2", 15) && is_explained("failed-disk", "n2", 15));
         assert!(!is_explained("power-cut", "n1", 15));
         assert!(!is_explained("power-cut", "n2", 30));
-        assert!(!is_explained("kill", "n2", 15));
+        assert!(!is_explained("kill", "n2", 15) && !is_explained("slow-disk", "n2", 15));
     }
 }

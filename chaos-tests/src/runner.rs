@@ -311,10 +311,13 @@ fn run_step(
         return skip(reason);
     }
 
-    let inject_error = injected.err().filter(|_| !rejected || healed.is_err());
-    if rejected && inject_error.is_none() {
-        context.note(format!("{description}: rejected while other faults disturbed the cluster"));
-    }
+    let inject_error = match injected {
+        Err(error) if rejected && healed.is_ok() => {
+            context.note(format!("{description}: rejected while other faults disturbed the cluster: {error:#}"));
+            None
+        }
+        result => result.err(),
+    };
     let errors: Vec<String> = inject_error.into_iter().chain(healed.err()).map(|error| format!("{error:#}")).collect();
     let error = (!errors.is_empty()).then(|| errors.join("; "));
     if let Some(error) = &error {
