@@ -197,8 +197,9 @@ class Runner:
             for server in created_on:
                 remove(server, resource, name)
 
-        if resource.kind == "PriorityClass" and created_on:
-            self.wait_until("no PriorityClass is the default", lambda server: accepts_default_priority_class(server, resource))
+        peer = self.servers[0]
+        if resource.kind == "PriorityClass" and not resource.crd and peer in created_on:
+            self.wait_until("kube-apiserver has no default PriorityClass", lambda _: accepts_default_priority_class(peer, resource))
 
         return codes, unintended
 
