@@ -34,6 +34,14 @@ def documented_causes(heading: str) -> list[str]:
     return [pattern.replace("\\|", "|") for cell in cells for pattern in re.findall("`(.+?)`", cell)]
 
 
+def count_first_match(patterns: list[str], text: str, counts: Counter[str]) -> bool:
+    """Returns whether any of the patterns matches."""
+    matches = [pattern for pattern in patterns if re.search(pattern, text)]
+    counts.update(matches[:1])
+
+    return bool(matches)
+
+
 def with_metadata(body: Any, defaults: dict[str, Any]) -> Any:
     metadata = body.get("metadata") or {}
     return body | {"metadata": defaults | metadata} if isinstance(metadata, dict) else body
@@ -143,14 +151,10 @@ class Runner:
         self.active_policy: Any = None
 
     def is_intended(self, resource: Resource, difference: Difference) -> bool:
-        patterns = [pattern for pattern in self.intended if re.search(pattern, f"{resource.kind} {difference.cause}")]
-        self.excused.update(patterns[:1])
-        return bool(patterns)
+        return count_first_match(self.intended, f"{resource.kind} {difference.cause}", self.excused)
 
     def is_known(self, resource: Resource, group: str) -> bool:
-        patterns = [pattern for pattern in self.known if re.search(pattern, f"{resource.kind} {group}")]
-        self.known_counts.update(patterns[:1])
-        return bool(patterns)
+        return count_first_match(self.known, f"{resource.kind} {group}", self.known_counts)
 
     def parent_differences(self, resource: Resource, name: str, scale: Step, bodies: list[Any]) -> list[Difference]:
         """Reads the object that was scaled. Returns its unintended differences, except those of its managed fields."""
