@@ -43,14 +43,15 @@ pub(crate) fn explains_no_response(record: &RunRecord, at: usize) -> bool {
     others.any(|other| is_recent(other) && affects_hosts(other))
 }
 
-/// Whether the error of fault `at` names a file on a disk that another fault has broken. A command that changes a local
+/// Whether fault `at` failed with an I/O error on a disk that another fault has broken. A command that changes a local
 /// cluster's hosts updates the files of each.
 pub(crate) fn explains_disk_error(record: &RunRecord, at: usize, now: Duration, error: &anyhow::Error) -> bool {
     let message = format!("{error:#}");
-    let is_named = |host: &str| message.contains(&format!("/{host}/"));
+    let os_errors = || message.lines().filter(|line| line.contains("(os error "));
+    let is_named = |host: &str| os_errors().any(|line| line.contains(&format!("/{host}/")));
 
     recent_faults(record, at, now)
-        .filter(|span| DISK_ERROR_FAULTS.contains(&span.kind.as_str()))
+        .filter(|span| span.skipped.is_none() && DISK_ERROR_FAULTS.contains(&span.kind.as_str()))
         .any(|span| span.targets.iter().any(|host| is_named(host)))
 }
 
@@ -109,7 +110,7 @@ mod tests {
 
     #[test]
     fn only_a_recent_fault_of_the_named_disk_explains_a_disk_error() {
-        let error = anyhow::anyhow!("/var/lib/raftsman/chaos/n2/config.yaml: Input/output error");
+        let error = anyhow::anyhow!("/var/lib/raftsman/chaos/n2/config.yaml: Input/output error (os error 5)");
         let is_explained = |kind: &str, host: &str, second| {
             let fault = FaultSpan {
                 kind: kind.to_owned(),
@@ -126,5 +127,25 @@ mod tests {
         assert!(!is_explained("power-cut", "n1", 15));
         assert!(!is_explained("power-cut", "n2", 30));
         assert!(!is_explained("kill", "n2", 15) && !is_explained("slow-disk", "n2", 15));
+    }
+
+    #[test]
+    fn skipped_fault_or_corrupt_file_is_no_explained_disk_error() {
+        let is_explained = |skipped: Option<&str>, cause: &str| {
+            let fault = FaultSpan {
+                kind: "power-cut".to_owned(),
+                targets: ["n2".to_owned()].into(),
+                skipped: skipped.map(str::to_owned),
+                ..FaultSpan::default()
+            };
+            let record = RunRecord { faults: vec![fault], ..RunRecord::default() };
+            let error = anyhow::anyhow!("/var/lib/raftsman/chaos/n2/pki/ca.crt: {cause}");
+
+            explains_disk_error(&record, 1, Duration::ZERO, &error)
+        };
+
+        assert!(is_explained(None, "Input/output error (os error 5)"));
+        assert!(!is_explained(Some("no target"), "Input/output error (os error 5)"));
+        assert!(!is_explained(None, "no certificate was found"));
     }
 }
