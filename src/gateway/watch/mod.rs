@@ -9,6 +9,7 @@ mod pacer;
 mod quota;
 mod reflector;
 mod services;
+mod stall;
 mod writer;
 
 pub use cluster::ClusterState;

@@ -3,6 +3,7 @@
 //! Mirrors Kubernetes' `staging/src/k8s.io/client-go/tools/cache/reflector.go`.
 
 use crate::watch::quota::{ObjectQuota, WatchId};
+use crate::watch::stall::StallDetector;
 use anyhow::Context as _;
 use futures::TryStreamExt as _;
 use http::Request;
@@ -91,16 +92,29 @@ struct ListMetadata {
 
 /// Calls `on_change` with the initial list and with every later change.
 pub async fn reflect(client: Client, source: ListWatch, quota: Arc<ObjectQuota>, on_change: impl Fn(Change)) {
+    let stall = StallDetector::default();
+
+    tokio::join!(stall.report(source.path), list_and_watch_forever(&client, source, &quota, &stall, on_change));
+}
+
+async fn list_and_watch_forever(
+    client: &Client,
+    source: ListWatch,
+    quota: &ObjectQuota,
+    stall: &StallDetector,
+    on_change: impl Fn(Change),
+) {
     let mut missing_kind_delay = Duration::ZERO;
     let has_listed = AtomicBool::new(false);
     let on_listed_change = |change: Change| {
         has_listed.store(true, Ordering::Relaxed);
+        stall.record_progress();
         on_change(change);
     };
 
     let mut is_reported_missing = false;
     loop {
-        let result = list_and_watch(&client, source, &quota, &on_listed_change).await;
+        let result = list_and_watch(client, source, quota, stall, &on_listed_change).await;
 
         // Objects that were listed once are kept if the permission is lost.
         let was_listed = has_listed.load(Ordering::Relaxed);
@@ -118,6 +132,7 @@ pub async fn reflect(client: Client, source: ListWatch, quota: Arc<ObjectQuota>,
                     on_change(Change::Replace(Vec::new()));
                 }
 
+                stall.record_progress();
                 is_reported_missing = true;
                 has_listed.store(false, Ordering::Relaxed);
                 missing_kind_delay =
@@ -126,6 +141,7 @@ pub async fn reflect(client: Client, source: ListWatch, quota: Arc<ObjectQuota>,
             }
             Err(error) => {
                 tracing::warn!("{}: {error:#}", source.path);
+                stall.record_error(&error);
                 RETRY_DELAY
             }
         };
@@ -141,11 +157,13 @@ fn code(error: &anyhow::Error) -> Option<u16> {
     }
 }
 
-/// Lists, then watches until the resource version expires. Other watch errors resume without a new list.
+/// Lists, then watches until the resource version expires. Other watch errors resume without a new list, even a 404:
+/// a list would empty the cache, which could lift a restriction such as a BackendTLSPolicy.
 async fn list_and_watch(
     client: &Client,
     source: ListWatch,
     quota: &ObjectQuota,
+    stall: &StallDetector,
     on_change: &impl Fn(Change),
 ) -> anyhow::Result<()> {
     quota.begin_list(source.id());
@@ -172,7 +190,7 @@ async fn list_and_watch(
 
     loop {
         let started = Instant::now();
-        match watch(client, source, quota, &mut version, on_change).await {
+        match watch(client, source, quota, stall, &mut version, on_change).await {
             Ok(can_resume) => {
                 // Every watch can end at once, as on a master without a quorum.
                 tokio::time::sleep_until(started + RETRY_DELAY).await;
@@ -183,6 +201,7 @@ async fn list_and_watch(
             }
             Err(error) => {
                 tracing::debug!("{}: {error:#}", source.path);
+                stall.record_error(&error);
                 tokio::time::sleep(RETRY_DELAY).await;
             }
         }
@@ -194,6 +213,7 @@ async fn watch(
     client: &Client,
     source: ListWatch,
     quota: &ObjectQuota,
+    stall: &StallDetector,
     version: &mut String,
     on_change: &impl Fn(Change),
 ) -> anyhow::Result<bool> {
@@ -223,6 +243,7 @@ async fn watch(
                 }
                 WatchEvent::Bookmark(bookmark) => {
                     *version = bookmark.metadata.resource_version;
+                    stall.record_progress();
                     continue;
                 }
                 WatchEvent::Error(status) if status.code == 410 => return Ok(false),
