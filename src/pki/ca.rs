@@ -8,6 +8,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
     PublicKeyData,
 };
+use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;
 
@@ -64,11 +65,14 @@ impl CertificateAuthority {
         Ok(Self::new(bundle, keys, crate::files::read(&dir.join("sa.key"))?))
     }
 
-    /// Loads the CA from `dir`, or generates one and writes it there.
+    /// Loads the CA from `dir`, or generates one and writes it there if `dir` has none.
     pub fn load_or_generate(dir: &Path, cluster: &str) -> Result<Self, PkiError> {
-        if dir.join("ca.crt").exists() {
+        // A certificate that cannot be read is not absent: generating would overwrite the keys.
+        let is_absent = dir.join("ca.crt").symlink_metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound);
+        if !is_absent {
             return Self::load(dir);
         }
+
         let ca = Self::generate(cluster)?;
         ca.keys.write(dir)?;
         crate::write_private(&dir.join("sa.key"), &ca.service_account_key)?;

@@ -85,6 +85,24 @@ fn node_gets_no_signing_keys_and_keys_are_private() {
 }
 
 #[test]
+fn ca_with_an_unreadable_certificate_is_not_generated_again() {
+    // A link to itself cannot be read even by root; the other link is to a disk that is not mounted.
+    for target in ["ca.crt", "unmounted/ca.crt"] {
+        let dir = tempfile::tempdir().unwrap();
+        let certificate = dir.path().join("ca.crt");
+        CertificateAuthority::load_or_generate(dir.path(), "local").unwrap();
+        let key = std::fs::read(dir.path().join("ca.key")).unwrap();
+
+        std::fs::remove_file(&certificate).unwrap();
+        std::os::unix::fs::symlink(target, &certificate).unwrap();
+
+        let result = CertificateAuthority::load_or_generate(dir.path(), "local");
+        assert!(matches!(result, Err(PkiError::File { path, .. }) if path == certificate), "{target}");
+        assert_eq!(std::fs::read(dir.path().join("ca.key")).unwrap(), key);
+    }
+}
+
+#[test]
 fn signed_csr_gets_only_the_host_profile() {
     let ca = CertificateAuthority::generate("local").unwrap();
     let host = HostKey::generate("m4").unwrap();

@@ -113,9 +113,15 @@ pub fn write(cluster: &LocalCluster) -> anyhow::Result<()> {
     let ca = current_ca(cluster)?;
     for host in cluster.hosts.iter().filter(|host| !host.joins) {
         let dir = cluster.host_dir(host);
-        if !dir.join("pki/host.crt").exists() {
-            ca.write_host(&dir.join("pki"), &cluster.profile(host))?;
+        let certificate = dir.join("pki/host.crt");
+        match certificate.symlink_metadata() {
+            Ok(_) => {}
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+                ca.write_host(&dir.join("pki"), &cluster.profile(host))?;
+            }
+            Err(error) => return Err(error).with_context(|| certificate.display().to_string()),
         }
+
         let config = serde_yaml::to_string(&cluster.config(host)).context("configuration file")?;
         write_if_changed(&dir.join("config.yaml"), &config)?;
     }
@@ -190,6 +196,23 @@ mod tests {
         assert_eq!(ids, [(Some(4), true), (Some(2), false), (Some(3), false)]);
         write(&plan).unwrap();
         assert_eq!(read_member_id(&config).unwrap(), 4);
+    }
+
+    #[test]
+    fn unreadable_certificate_keeps_its_key() {
+        let dir = tempfile::tempdir().unwrap();
+        let ranges = crate::plan::choose_ranges(&[]).unwrap();
+        let cluster = LocalCluster::plan("local", dir.path(), "c-1", ranges, 1, 1).unwrap();
+        write(&cluster).unwrap();
+
+        // A link to itself cannot be read, even by root.
+        let pki = cluster.host_dir(cluster.host("n1").unwrap()).join("pki");
+        let key = std::fs::read(pki.join("host.key")).unwrap();
+        std::fs::remove_file(pki.join("host.crt")).unwrap();
+        std::os::unix::fs::symlink("host.crt", pki.join("host.crt")).unwrap();
+
+        write(&cluster).unwrap();
+        assert_eq!(std::fs::read(pki.join("host.key")).unwrap(), key);
     }
 
     #[test]
