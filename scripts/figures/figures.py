@@ -84,7 +84,7 @@ def small_cluster(report: Report) -> Figures:
 
     return {
         "empty_cpu": cells("%", *(control_plane(system["empty"], "cpu_percent") for system in systems)),
-        "cpu": cells("%", *(control_plane(system["nodes_only"], "cpu_percent") for system in systems)),
+        "cpu": cells("%", *(control_plane(size["rest"], "cpu_percent") for size in sizes)),
         "empty_memory": cells("MB", *(control_plane(system["empty"], "resident_mb") for system in systems)),
         "memory": cells("MB", *(control_plane(size["rest"], "resident_mb") for size in sizes)),
         "cpu_per_pod": cells("ms", *(size["growth"]["cpu_ms_per_pod"] for size in sizes)),
@@ -102,10 +102,16 @@ def failover(report: Report) -> Figures:
     return {"kills": str(row["kills"]), "median": number(row["p50_ms"]), "worst": number(row["worst_ms"])}
 
 
+def cpu_of_each_master(rest: Report) -> list[float]:
+    """A report names only the busier follower, so the other one is the remainder."""
+    named = [rest["leader"]["cpu_percent"], rest["follower"]["cpu_percent"]]
+    return [*named, rest["total_cpu_percent"] - sum(named)]
+
+
 def large_cluster(report: Report) -> Figures:
     system = select(report["systems"], system="raftsman")
     size = system["sizes"][-1]
-    cpu = [rest[role]["cpu_percent"] for rest in (system["nodes_only"], size["rest"]) for role in ("leader", "follower")]
+    cpu = cpu_of_each_master(size["rest"])
 
     figures = {
         "memory": number(size["rest"]["leader"]["resident_mb"]),

@@ -17,7 +17,7 @@ END = "<!-- End of generated text -->\n"
 
 # The first cell of each row of README.md's table, and the template of the next two.
 HEADLINES = {
-    "CPU at rest with 100 nodes": "{small[cpu]}",
+    "CPU at rest with 990 pods": "{small[cpu]}",
     "Memory with 990 pods": "{small[memory]}",
     "Time to start one pod": "{pods[start]}",
     "HTTP/1.1 requests per CPU second": "{http1[requests]}",
