@@ -8,7 +8,8 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-/// Every watch ends with a bookmark. This is longer than the read timeout on a lost master plus a watch on another.
+/// A watch that reaches its timeout ends with a bookmark. This is longer than the read timeout on a lost master plus a
+/// watch on another.
 const WARNING_DELAY: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
