@@ -182,14 +182,16 @@ impl CertificateAuthority {
     /// Writes what a host needs into its directory (see `raftsman_config::Pki`).
     pub fn write_host(&self, dir: &Path, host: &HostProfile) -> Result<(), PkiError> {
         let issued = self.issue_host(host)?;
+
         crate::write_public(&dir.join("ca.crt"), &self.certificate)?;
-        crate::write_private(&dir.join("host.key"), &issued.key)?;
-        crate::write_public(&dir.join("host.crt"), &issued.certificate)?;
         if host.roles.contains(&raftsman_config::Role::Master) {
             self.keys.write(dir)?;
             crate::write_private(&dir.join("sa.key"), &self.service_account_key)?;
         }
-        Ok(())
+
+        crate::write_private(&dir.join("host.key"), &issued.key)?;
+        // Written last, because its presence implies that the other files exist.
+        crate::write_public(&dir.join("host.crt"), &issued.certificate)
     }
 
     fn sign(

@@ -85,6 +85,17 @@ fn node_gets_no_signing_keys_and_keys_are_private() {
 }
 
 #[test]
+fn master_whose_keys_cannot_be_written_gets_no_certificate() {
+    let dir = tempfile::tempdir().unwrap();
+    let ca = CertificateAuthority::generate("local").unwrap();
+    std::fs::create_dir(dir.path().join("sa.key")).unwrap();
+
+    ca.write_host(dir.path(), &profile(&[Role::Master])).unwrap_err();
+
+    assert!(!dir.path().join("host.crt").exists());
+}
+
+#[test]
 fn ca_with_an_unreadable_certificate_is_not_generated_again() {
     // A link to itself cannot be read even by root; the other link is to a disk that is not mounted.
     for target in ["ca.crt", "unmounted/ca.crt"] {
