@@ -7,8 +7,8 @@ use crate::rules::balance::balancer_ops;
 use crate::rules::family_config::FamilyConfig;
 use crate::rules::model::Balancer;
 use crate::rules::parts::{
-    CT_STATE_INVALID, MASQUERADE_MARK, RTN_LOCAL, Rule, accept_established, address_registers, ct_state,
-    destination_in, destination_is, destination_is_not, destination_not_in, jump, load_destination,
+    CT_STATE_INVALID, MASQUERADE_MARK, RTN_LOCAL, Rule, accept_established, address_registers, clear_masquerade_mark,
+    ct_state, destination_in, destination_is, destination_is_not, destination_not_in, jump, load_destination,
     load_destination_type, load_frontend, load_port, load_source, load_source_type, loopback, mark_for_masquerade,
     number_is, number_is_not, repeat_verdict_lookups, source_in, source_not_in,
 };
@@ -209,10 +209,12 @@ fn postrouting(config: &FamilyConfig) -> Vec<Rule> {
     let in_set = Expr::InSet { set: HAIRPIN.to_owned(), sreg: reg(0) };
     let pair = vec![load_source(family, 0), load_destination(family, address_registers(family)), in_set];
 
+    // A VXLAN packet inherits the mark of the packet inside it. If that were still set, the outer packet would be
+    // masqueraded too, which corrupts its UDP checksum.
     vec![
-        [marked(), destination_in(config.cluster_cidr), snat()].concat(),
-        [via_overlay, destination_not_in(config.cluster_cidr), snat()].concat(),
-        [marked(), vec![Expr::Masquerade]].concat(),
+        [marked(), destination_in(config.cluster_cidr), clear_masquerade_mark(), snat()].concat(),
+        [via_overlay, destination_not_in(config.cluster_cidr), clear_masquerade_mark(), snat()].concat(),
+        [marked(), clear_masquerade_mark(), vec![Expr::Masquerade]].concat(),
         [pair, snat()].concat(),
         [source_in(config.cluster_cidr), destination_not_in(config.cluster_cidr), vec![Expr::Masquerade]].concat(),
     ]

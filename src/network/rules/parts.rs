@@ -170,13 +170,22 @@ pub fn loopback(family: IpFamily) -> IpNet {
 
 /// Sets [`MASQUERADE_MARK`] in the packet mark.
 pub fn mark_for_masquerade() -> Rule {
+    replace_masquerade_mark(MASQUERADE_MARK)
+}
+
+/// Clears [`MASQUERADE_MARK`] in the packet mark.
+pub fn clear_masquerade_mark() -> Rule {
+    replace_masquerade_mark(0)
+}
+
+fn replace_masquerade_mark(bits: u32) -> Rule {
     vec![
         Expr::Meta { dreg: reg(0), key: MetaKey::Mark },
         Expr::Bitwise {
             sreg: reg(0),
             dreg: reg(0),
             mask: (!MASQUERADE_MARK).to_ne_bytes().to_vec(),
-            xor: MASQUERADE_MARK.to_ne_bytes().to_vec(),
+            xor: bits.to_ne_bytes().to_vec(),
         },
         Expr::MetaSet { sreg: reg(0), key: MetaKey::Mark },
     ]

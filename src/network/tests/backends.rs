@@ -1,11 +1,11 @@
 //! Pod traffic between nodes over every backend that this kernel supports, including during backend migration.
 
-use crate::lab::{Lab, Netns, OUTSIDE, Pod, service};
+use crate::lab::{Lab, Netns, OUTSIDE, Pod, run_optional_tool, service};
 use crate::traffic::{connect, probe, read_greeting, tcp_server, udp_client, udp_probe, udp_server};
 use futures::TryStreamExt;
 use raftsman_api::backend::Backend;
 use raftsman_config::BackendName;
-use raftsman_network::interface::{Network, PeerNode};
+use raftsman_network::interface::{Network, PeerNode, Protocol};
 use rtnetlink::packet_route::link::LinkAttribute;
 use std::io::{Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpStream};
@@ -127,6 +127,31 @@ async fn encapsulated_traffic_reaches_pods_and_hosts_in_both_families() {
             }
         }
         assert_eq!(probe(&lab.outside, &format!("{}:30001", host.ip)).server, "b", "{backend}");
+    }
+}
+
+/// Only a connection's first packet has the masquerade mark, so this uses UDP, which does not retransmit it.
+#[tokio::test(flavor = "multi_thread")]
+async fn first_packet_through_a_node_port_has_a_valid_checksum_over_vxlan() {
+    let lab = Lab::new(2).await;
+    lab.switch_backend(BackendName::Vxlan).await;
+    let pod = lab.pod(1, "b").await;
+    udp_server(&pod.netns, "b", 8080);
+
+    let mut web = service("web", "10.96.1.1", &[&pod]);
+    web.ports[0].protocol = Protocol::Udp;
+    web.ports[0].node_port = Some(30001);
+    lab.serve(&[web]).await;
+
+    // With offloading, a veth pair neither computes nor verifies checksums.
+    let host = &lab.hosts[0];
+    let Some(ethtool) = host.netns.run(|| run_optional_tool("ethtool", &["-K", "eth0x", "tx", "off"])) else { return };
+    assert!(ethtool.status.success(), "{ethtool:?}");
+
+    for from in [&lab.outside, &host.netns] {
+        let socket = udp_client(from, &format!("{}:30001", host.ip));
+        let response = tokio::task::block_in_place(|| udp_probe(&socket));
+        assert!(response.as_ref().is_ok_and(|response| response.starts_with('b')), "{response:?}");
     }
 }
 
