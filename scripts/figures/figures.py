@@ -94,7 +94,7 @@ def small_cluster(report: Report) -> Figures:
 
 def three_nodes(report: Report) -> Figures:
     system = select(report["systems"], system="raftsman")
-    return {"cpu": number(control_plane(system["nodes_only"], "cpu_percent"))}
+    return {"cpu": number(control_plane(system["sizes"][-1]["rest"], "cpu_percent"))}
 
 
 def failover(report: Report) -> Figures:
