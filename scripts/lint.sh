@@ -12,7 +12,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 . scripts/packages.sh
 
-dashboard=src/dashboard/web
+dashboard=src/addons/dashboard/web
 failed=()
 
 # Uses find, not git, because a source archive has no repository.

@@ -131,7 +131,7 @@ standard_library() {
 embedded_files() {
   heading "npm packages in the dashboard"
   # The dashboard's build generates this file from the modules in its bundle.
-  cat src/dashboard/built/licences.txt
+  cat src/addons/dashboard/built/licences.txt
   heading "Schemas, messages and tables"
   cite NOTICE NOTICE
   cite Apache-2.0 LICENSE

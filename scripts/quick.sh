@@ -35,11 +35,11 @@ while IFS= read -r file; do
   case $file in
   chaos-tests/fuzz/*) manifests[chaos-tests/fuzz-targets/Cargo.toml]=1 ;;
   # The binary's package owns these integration tests, and checks the manual against the code.
-  src/cli/tests/* | src/bench/tests/* | README.md | docs/*) manifests[./Cargo.toml]=1 ;;
-  src/store/*) manifests[src/store/Cargo.toml]=1 manifests[src/store/tests/Cargo.toml]=1 ;;
-  cluster-configs/*) manifests[src/config/Cargo.toml]=1 ;;
+  src/tools/cli/tests/* | src/tools/bench/tests/* | README.md | docs/*) manifests[./Cargo.toml]=1 ;;
+  src/storage/store/*) manifests[src/storage/store/Cargo.toml]=1 manifests[src/storage/store/tests/Cargo.toml]=1 ;;
+  cluster-configs/*) manifests[src/model/config/Cargo.toml]=1 ;;
   src/* | chaos-tests/*) manifests[$(manifest_of "$file")]=1 ;;
-  proto/*) manifests[src/proto/Cargo.toml]=1 ;;
+  proto/*) manifests[src/base/proto/Cargo.toml]=1 ;;
   esac
 done <<<"$files"
 

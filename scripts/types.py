@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Writes src/apimachinery/schema/types.txt: what Kubernetes' published files say of its built-in types.
+"""Writes src/model/apimachinery/schema/types.txt: what Kubernetes' published files say of its built-in types.
 
     scripts/types.py FOLDER     FOLDER is a checkout of kubernetes/kubernetes at the release that raftsman follows
 
@@ -213,7 +213,7 @@ def main():
         order = {field: place for place, field in enumerate(found)}
         for field, property in sorted(schema.get("properties", {}).items(), key=lambda one: order.get(one[0], len(order))):
             out.append(line(field, property, found, values.get((function, field)), package, schema.get("required", [])))
-    target = os.path.join(os.path.dirname(__file__), "../src/apimachinery/schema/types.txt")
+    target = os.path.join(os.path.dirname(__file__), "../src/model/apimachinery/schema/types.txt")
     with open(target, "w", encoding="utf-8") as text:
         text.write("\n".join(out) + "\n")
 

@@ -4,16 +4,10 @@
 //! The crates' entry points return boxed futures. An `async fn` is compiled in the crate that awaits it, so most of the
 //! product would otherwise be compiled here, last and on one core.
 
-mod any_cluster;
-mod api_only;
-mod envtest;
-mod logging;
-mod master_process;
-mod recovery;
-mod serve;
-mod systemd;
+mod program;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use program::{any_cluster, api_only, envtest, logging, master_process, recovery, serve};
 use raftsman_client::connect::single_server_client;
 use raftsman_local::command as local;
 use std::path::PathBuf;
@@ -264,9 +258,6 @@ fn install_tls() -> anyhow::Result<()> {
     anyhow::ensure!(provider.install_default().is_ok(), "a TLS provider is already installed");
     Ok(())
 }
-
-#[cfg(test)]
-mod manual_tests;
 
 #[cfg(test)]
 mod tests {

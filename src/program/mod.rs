@@ -1,0 +1,13 @@
+//! The parts of the binary that join several layers, and therefore belong in none of their crates.
+
+pub mod any_cluster;
+pub mod api_only;
+pub mod envtest;
+pub mod logging;
+pub mod master_process;
+pub mod recovery;
+pub mod serve;
+mod systemd;
+
+#[cfg(test)]
+mod manual_tests;

@@ -1,0 +1,71 @@
+//! The systemd unit of a host.
+
+use crate::remote::paths;
+use std::collections::BTreeSet;
+use std::path::Path;
+
+/// The unit that suits this binary, as `raftsman systemd-unit` prints it.
+pub const SYSTEMD_UNIT: &str = include_str!("../../../scripts/raftsman.service");
+const ROUTES_UNIT: &str = include_str!("../../../scripts/raftsman-routes.service");
+
+/// The unit for a binary that printed `own`. A binary that prints none does not notify systemd of its start either.
+pub fn render(own: Option<&str>, config_dir: &Path, data_dir: &Path) -> String {
+    let unit = own.map_or_else(|| SYSTEMD_UNIT.replace("\nType=notify\n", "\nType=exec\n"), str::to_owned);
+    let unit =
+        unit.replace("RequiresMountsFor=/var/lib/raftsman", &format!("RequiresMountsFor={}", data_dir.display()));
+    unit.replace("/etc/raftsman/config.yaml", &config_dir.join("config.yaml").to_string_lossy())
+}
+
+/// The unit that `main_unit` starts before the network, if any, with the same binary and configuration.
+pub fn routes_unit(main_unit: &str) -> Option<String> {
+    if !main_unit.contains("raftsman-routes.service") {
+        return None;
+    }
+
+    let command = main_unit.lines().find_map(|line| line.strip_prefix("ExecStart="))?;
+    let (binary, config) = command.split_once(" serve --config ")?;
+
+    Some(ROUTES_UNIT.replace(paths::BINARY, binary).replace("/etc/raftsman/config.yaml", config))
+}
+
+/// Whether someone has edited the installed unit. Without a record of the last deployed one, only additional directives
+/// tell an edit from an older version.
+pub fn is_edited(installed: &str, deployed: Option<&str>, wanted: &str) -> bool {
+    installed != wanted
+        && deployed.map_or_else(|| !directives(installed).is_subset(&directives(wanted)), |unit| unit != installed)
+}
+
+fn directives(unit: &str) -> BTreeSet<&str> {
+    let lines = unit.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';']));
+    lines.filter_map(|line| Some(line.split_once('=')?.0.trim())).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn older_binary_is_not_expected_to_notify() {
+        let unit = render(None, Path::new("/srv/conf"), Path::new("/data"));
+        assert!(unit.contains("\nRequiresMountsFor=/data /srv/conf/config.yaml\n"), "{unit}");
+        assert!(unit.contains("\nType=exec\n") && unit.contains("serve --config /srv/conf/config.yaml\n"), "{unit}");
+        assert_eq!(render(Some("\nType=notify\n"), Path::new("/etc/raftsman"), Path::new("/data")), "\nType=notify\n");
+    }
+
+    #[test]
+    fn routes_unit_follows_the_main_unit() {
+        let main_unit = render(Some(SYSTEMD_UNIT), Path::new("/srv"), Path::new("/data"));
+        let unit = routes_unit(&main_unit.replace(paths::BINARY, paths::PACKAGED_BINARY)).unwrap();
+
+        assert!(unit.contains("\nExecStart=-/usr/bin/raftsman boot-routes --config /srv/config.yaml\n"), "{unit}");
+        assert_eq!(routes_unit("ExecStart=/usr/bin/raftsman serve --config /srv/config.yaml"), None);
+    }
+
+    #[test]
+    fn tells_an_edit_from_an_older_unit() {
+        assert!(!is_edited("Type=exec", None, "Type=notify"));
+        assert!(is_edited("Type=exec\nEnvironment=A=b", None, "Type=notify"));
+        assert!(!is_edited("Nice=1", Some("Nice=1"), "Type=notify"));
+        assert!(is_edited("Type=simple", Some("Type=exec"), "Type=notify"));
+    }
+}
