@@ -7,7 +7,7 @@ PATH=$HOME/.cargo/bin:$PATH
 # The features that the tests enable. They only add fakes, which the linker discards; without them, the tests would compile these
 # crates and their dependents again.
 # shellcheck disable=SC2034
-test_features=raftsman-client/testing,raftsman-controller/testing,raftsman-network/testing,raftsman-node/testing,raftsman-store/sim
+test_features=raftsman-client/testing,raftsman-reconciler/testing,raftsman-network/testing,raftsman-node/testing,raftsman-store/sim
 
 # Checkouts share the target directory, and Cargo compares only file times. It would reuse the crates of another checkout, which
 # may be at another commit, and whose paths are compiled into the tests. Call this from the checkout's root.

@@ -5,8 +5,8 @@ use crate::object::{NOW, create, kind_of};
 use raftsman_apimachinery::bounds::expansion_limit;
 use raftsman_apimachinery::strict;
 use raftsman_apimachinery::value::{MAX_DEPTH, depth_within};
-use raftsman_registry::managed_fields::{self, ApplyOptions};
-use raftsman_registry::registry;
+use raftsman_resources::managed_fields::{self, ApplyOptions};
+use raftsman_resources::registry;
 use serde_json::Value;
 use std::sync::LazyLock;
 
@@ -28,18 +28,18 @@ pub fn yaml(data: &[u8]) -> bool {
 
 /// Fuzzes Kubernetes protobuf decoding.
 pub fn protobuf(data: &[u8]) -> bool {
-    let parsed = Limit::new(PARSE, data.len()).check("parsing", || raftsman_registry::protobuf::decode(data));
+    let parsed = Limit::new(PARSE, data.len()).check("parsing", || raftsman_resources::protobuf::decode(data));
     parsed.is_ok_and(|object| create(object).is_some())
 }
 
 /// Fuzzes CBOR decoding, and checks that a decoded object round-trips.
 pub fn cbor(data: &[u8]) -> bool {
-    let Ok(object) = Limit::new(PARSE, data.len()).check("parsing", || raftsman_registry::cbor::decode(data)) else {
+    let Ok(object) = Limit::new(PARSE, data.len()).check("parsing", || raftsman_resources::cbor::decode(data)) else {
         return false;
     };
     let json = object.to_string();
     let (expected, _) = strict::parse_json(json.as_bytes()).unwrap();
-    assert_eq!(raftsman_registry::cbor::decode(&raftsman_registry::cbor::body(json.as_bytes())).ok(), Some(expected));
+    assert_eq!(raftsman_resources::cbor::decode(&raftsman_resources::cbor::body(json.as_bytes())).ok(), Some(expected));
     create(object).is_some()
 }
 

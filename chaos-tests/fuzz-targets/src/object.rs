@@ -2,8 +2,8 @@
 
 use crate::limits::{Limit, WRITE};
 use raftsman_apimachinery::value::At;
-use raftsman_registry::kind::{RequestTime, Strategy};
-use raftsman_registry::{managed_fields, meta_validation, registry};
+use raftsman_resources::kind::{RequestTime, Strategy};
+use raftsman_resources::{managed_fields, meta_validation, registry};
 use serde_json::Value;
 
 pub(crate) const NOW: &str = "2030-01-01T00:00:00Z";
@@ -35,11 +35,11 @@ fn write(sent: Value) -> Option<Value> {
     }
 
     let _ = (kind.warnings(&object), kind.fields(&object), kind.index(&object));
-    raftsman_registry::unset_fields::add_unset_fields(kind.schema(), &mut object);
+    raftsman_resources::unset_fields::add_unset_fields(kind.schema(), &mut object);
     assert_eq!(kind.cells(&object, NOW).len(), kind.columns().len());
     assert!(kind.decode(object.clone()).is_ok(), "accepted object fails to decode again: {object}");
     assert!(
-        raftsman_registry::protobuf::body(object.to_string().as_bytes()).is_some(),
+        raftsman_resources::protobuf::body(object.to_string().as_bytes()).is_some(),
         "accepted object has no protobuf encoding: {object}"
     );
 

@@ -1,9 +1,9 @@
 //! The served kinds: the built-in ones and those of CustomResourceDefinitions.
 
 use parking_lot::Mutex;
-use raftsman_registry::crd::{CRDS, served_kinds};
-use raftsman_registry::kind::Strategy;
-use raftsman_registry::registry::Kinds;
+use raftsman_resources::crd::{CRDS, served_kinds};
+use raftsman_resources::kind::Strategy;
+use raftsman_resources::registry::Kinds;
 use raftsman_state::{Resource, Table, View};
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 //!
 //! This crate has routing, discovery, authentication, authorization, admission, the verbs, watches, streaming
 //! subresources, and [`write::Api`], through which requests, controllers, the scheduler and node streams all write. It
-//! must not contain the semantics of kinds (`registry`) or controller logic. It reaches storage through the
+//! must not contain the semantics of kinds (`resources`) or controller logic. It reaches storage through the
 //! [`raftsman_state::store::Store`] trait and must not depend on `store`, so that it builds without RocksDB.
 
 pub mod admission;

@@ -3,7 +3,7 @@
 use crate::auth::{Rbac, UserInfo};
 use crate::kinds::ServedKinds;
 use crate::revision_cache::RevisionCache;
-use raftsman_registry::crd::CRDS;
+use raftsman_resources::crd::CRDS;
 use raftsman_state::{Body, Key, Op, Resource, State, Txn, View};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;

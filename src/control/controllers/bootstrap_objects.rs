@@ -1,7 +1,7 @@
 //! Bootstrap objects that every cluster has (the Service `kubernetes`, the system namespaces, …): recreated when
 //! deleted.
 
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_reconciler::{Action, Controller, Now, Plan, WorkKey};
 use raftsman_state::Key;
 use raftsman_state::{Change, View};
 use serde_json::Value;
@@ -39,8 +39,8 @@ impl Controller for BootstrapObjects {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raftsman_controller::objects::SERVICES;
-    use raftsman_controller::testing::Cluster;
+    use raftsman_reconciler::objects::SERVICES;
+    use raftsman_reconciler::testing::Cluster;
     use serde_json::json;
 
     #[test]

@@ -7,8 +7,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use raftsman_api::bootstrap_token::{BootstrapToken, NAMESPACE, secret_name};
 use raftsman_apimachinery::value::At;
-use raftsman_controller::objects::{CONFIG_MAPS, SECRETS};
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_reconciler::objects::{CONFIG_MAPS, SECRETS};
+use raftsman_reconciler::{Action, Controller, Now, Plan, WorkKey};
 use raftsman_state::Key;
 use raftsman_state::{Change, Object, View};
 use ring::hmac;
@@ -118,7 +118,7 @@ impl Controller for BootstrapSigner {
 mod tests {
     use super::*;
     use base64::engine::general_purpose::STANDARD;
-    use raftsman_controller::testing::Cluster;
+    use raftsman_reconciler::testing::Cluster;
 
     fn token(id: &str, entries: &[(&str, &str)]) -> Value {
         let mut data = json!({ "token-id": STANDARD.encode(id), "token-secret": STANDARD.encode("0123456789abcdef") });

@@ -5,8 +5,8 @@
 
 use k8s_openapi::api::rbac::v1::{ClusterRole, PolicyRule};
 use raftsman_apimachinery::selector::Selector;
-use raftsman_controller::objects::{CLUSTER_ROLES, decode};
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_reconciler::objects::{CLUSTER_ROLES, decode};
+use raftsman_reconciler::{Action, Controller, Now, Plan, WorkKey};
 use raftsman_state::Key;
 use raftsman_state::{Change, Resource, View};
 use serde_json::json;
@@ -72,7 +72,7 @@ impl Controller for ClusterRoleAggregation {
 mod tests {
     use super::*;
     use raftsman_apimachinery::value::At;
-    use raftsman_controller::testing::Cluster;
+    use raftsman_reconciler::testing::Cluster;
     use serde_json::Value;
 
     #[test]

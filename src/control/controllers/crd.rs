@@ -6,11 +6,11 @@
 
 use raftsman_apimachinery::value::{At, set};
 use raftsman_apimachinery::{meta, time};
-use raftsman_controller::ownership::dependents;
-use raftsman_controller::plan::BURST;
-use raftsman_controller::{Action, ConditionStatus, Controller, Now, Plan, WorkKey};
-use raftsman_registry::crd::{CRDS, is_reserved};
-use raftsman_registry::registry;
+use raftsman_reconciler::ownership::dependents;
+use raftsman_reconciler::plan::BURST;
+use raftsman_reconciler::{Action, ConditionStatus, Controller, Now, Plan, WorkKey};
+use raftsman_resources::crd::{CRDS, is_reserved};
+use raftsman_resources::registry;
 use raftsman_state::Key;
 use raftsman_state::{Change, Object, Resource, View};
 use serde_json::{Value, json};
@@ -222,7 +222,7 @@ fn clean_up(view: &View, object: &Object, crd: &Value, now: &Now) -> Plan {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raftsman_controller::testing::Cluster;
+    use raftsman_reconciler::testing::Cluster;
 
     fn crd(plural: &str, kind: &str) -> Value {
         json!({

@@ -6,9 +6,9 @@
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, Time};
 use parking_lot::Mutex;
-use raftsman_controller::objects::EVENTS;
-use raftsman_controller::plan::BURST;
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_reconciler::objects::EVENTS;
+use raftsman_reconciler::plan::BURST;
+use raftsman_reconciler::{Action, Controller, Now, Plan, WorkKey};
 use raftsman_state::{Change, Object, ObjectName, Resource, View};
 use serde::Deserialize;
 use std::collections::HashMap;
@@ -147,7 +147,7 @@ impl Controller for EventTtl {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raftsman_controller::testing::Cluster;
+    use raftsman_reconciler::testing::Cluster;
     use serde_json::{Value, json};
 
     fn event(name: &str) -> Value {

@@ -10,8 +10,8 @@ use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, 
 use k8s_openapi::api::storage::v1::CSIDriver;
 use raftsman_api::fencing::{FencingPolicy, Mobility, Protection, StorageLookup, has_grant, witness_sets};
 use raftsman_config::FencingMode;
-use raftsman_controller::Now;
-use raftsman_controller::objects::{self, CSI_DRIVERS, LEASES, NODES};
+use raftsman_reconciler::Now;
+use raftsman_reconciler::objects::{self, CSI_DRIVERS, LEASES, NODES};
 use raftsman_state::Key;
 use raftsman_state::{Resource, View};
 use std::sync::Arc;
@@ -95,7 +95,7 @@ pub enum ReleaseDecision {
 /// Decides when the name of a terminating pod may be reused. `node` is `None` if the Node was deleted; `lease` is
 /// `None` if the node does not fence the pod.
 pub fn release_decision(pod: &Pod, node: Option<&Node>, now: &Now, lease: Option<&FencingLease>) -> ReleaseDecision {
-    if raftsman_controller::pods::node_name(pod).is_none() {
+    if raftsman_reconciler::pods::node_name(pod).is_none() {
         return ReleaseDecision::Now;
     }
     if node.is_some_and(is_out_of_service) {
@@ -160,7 +160,7 @@ pub(crate) fn mobility(pod: &Pod, view: &View) -> Mobility {
 
 /// Whether the pod is released when its node is lost; `None` if it has no Node.
 pub fn protection(pod: &Pod, mode: FencingMode, view: &View) -> Option<Protection> {
-    let node_key = Key::new(&NODES, "", raftsman_controller::pods::node_name(pod)?);
+    let node_key = Key::new(&NODES, "", raftsman_reconciler::pods::node_name(pod)?);
     let (_, node) = objects::get::<Node>(view, &node_key)?;
 
     Some(Protection::for_pod(pod, declared_policy(&node, Duration::ZERO), mode, &PodStorage { pod, view }))

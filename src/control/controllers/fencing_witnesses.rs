@@ -8,8 +8,8 @@ use crate::{Heartbeats, NodeSummary};
 use raftsman_api::fencing::{WITNESSES_ANNOTATION, Witness, next_witness_sets};
 use raftsman_api::heartbeat;
 use raftsman_api::nat::{PRIVATE_NETWORK_LABEL, can_dial};
-use raftsman_controller::objects::{self, NODES};
-use raftsman_controller::{Action, Controller, Now, Plan, TypeMeta, WorkKey};
+use raftsman_reconciler::objects::{self, NODES};
+use raftsman_reconciler::{Action, Controller, Now, Plan, TypeMeta, WorkKey};
 use raftsman_state::Key;
 use raftsman_state::level::{CLUSTER, FENCING_WITNESSES, cluster_level};
 use raftsman_state::{Change, Object, Resource, View};
@@ -174,7 +174,7 @@ mod tests {
     use crate::HeartbeatTable;
     use k8s_openapi::api::core::v1::Node;
     use raftsman_api::fencing::{WITNESSES_IN_USE_ANNOTATION, witness_sets};
-    use raftsman_controller::testing::Cluster;
+    use raftsman_reconciler::testing::Cluster;
     use raftsman_state::level;
 
     fn key(name: &str) -> Key {

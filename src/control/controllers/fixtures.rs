@@ -1,9 +1,9 @@
 //! Fixtures shared by the tests of several controllers.
 
 use crate::{ContainerUsage, PodUsage};
-use raftsman_controller::objects::PODS;
-use raftsman_controller::testing::Cluster;
-use raftsman_controller::testing::extremes::Rng;
+use raftsman_reconciler::objects::PODS;
+use raftsman_reconciler::testing::Cluster;
+use raftsman_reconciler::testing::extremes::Rng;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -7,8 +7,8 @@
 use raftsman_api::flow_control::{AUTO_UPDATE_ANNOTATION, BootstrapObject, CATCH_ALL, EXEMPT, bootstrap_objects};
 use raftsman_apimachinery::time;
 use raftsman_apimachinery::value::{At, copy, set};
-use raftsman_controller::objects::{FLOW_SCHEMAS, PRIORITY_LEVELS};
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_reconciler::objects::{FLOW_SCHEMAS, PRIORITY_LEVELS};
+use raftsman_reconciler::{Action, Controller, Now, Plan, WorkKey};
 use raftsman_state::Key;
 use raftsman_state::{Change, Object, Resource, View};
 use serde_json::{Value, json};
@@ -159,7 +159,7 @@ impl Controller for FlowControl {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raftsman_controller::testing::Cluster;
+    use raftsman_reconciler::testing::Cluster;
 
     fn dangling(cluster: &Cluster, name: &str) -> String {
         let schema = cluster.json(&Key::new(&FLOW_SCHEMAS, "", name));

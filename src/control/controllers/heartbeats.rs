@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
-/// Heartbeat times on the clock of [`raftsman_controller::Now::mono`], where zero is the start of this leadership.
+/// Heartbeat times on the clock of [`raftsman_reconciler::Now::mono`], where zero is the start of this leadership.
 pub trait Heartbeats: Send + Sync + 'static {
     /// The node's last heartbeat; `None` if there was none under this leadership.
     fn last_seen(&self, node: &str) -> Option<Duration>;

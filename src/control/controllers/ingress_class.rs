@@ -2,7 +2,7 @@
 //! classes.
 
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
-use raftsman_controller::{Controller, Now, Plan, TypeMeta, WorkKey, objects};
+use raftsman_reconciler::{Controller, Now, Plan, TypeMeta, WorkKey, objects};
 use raftsman_state::Key;
 use raftsman_state::{Change, Resource, View};
 use std::sync::LazyLock;
@@ -90,7 +90,7 @@ fn missing_class_message(view: &View, class: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raftsman_controller::testing::Cluster;
+    use raftsman_reconciler::testing::Cluster;
     use serde_json::{Value, json};
 
     fn warning(cluster: &mut Cluster, annotations: Value, spec: Value) -> String {

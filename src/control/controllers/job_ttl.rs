@@ -5,8 +5,8 @@
 use crate::cron_job;
 use crate::job::{finished_at, finished_condition};
 use k8s_openapi::api::batch::v1::Job;
-use raftsman_controller::objects::{self, JOBS};
-use raftsman_controller::{Action, Controller, Now, Plan, Propagation, WorkKey};
+use raftsman_reconciler::objects::{self, JOBS};
+use raftsman_reconciler::{Action, Controller, Now, Plan, Propagation, WorkKey};
 use raftsman_state::{Change, Resource, View};
 use std::time::Duration;
 
@@ -67,7 +67,7 @@ impl Controller for JobTtl {
 mod tests {
     use super::*;
     use raftsman_apimachinery::value::set;
-    use raftsman_controller::testing::Cluster;
+    use raftsman_reconciler::testing::Cluster;
     use serde_json::json;
 
     #[test]

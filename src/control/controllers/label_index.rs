@@ -3,7 +3,7 @@
 
 use parking_lot::Mutex;
 use raftsman_apimachinery::selector::{Operator, Requirement, Selector};
-use raftsman_controller::selector::matches;
+use raftsman_reconciler::selector::matches;
 use raftsman_state::{Change, Key, Object, Resource, View};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -160,8 +160,8 @@ impl IndexState {
 mod tests {
     use super::*;
     use proptest::prelude::*;
-    use raftsman_controller::objects::PODS;
-    use raftsman_controller::testing::Cluster;
+    use raftsman_reconciler::objects::PODS;
+    use raftsman_reconciler::testing::Cluster;
     use serde_json::{Value, json};
 
     fn pod(number: usize, app: usize, tier: usize) -> Value {

@@ -1,8 +1,8 @@
 //! The built-in controllers, as in kube-controller-manager: they reconcile the cluster with its objects.
 //!
-//! Each controller is one file or directory, with a pure [`raftsman_controller::Controller::plan`] over a `View`. This
+//! Each controller is one file or directory, with a pure [`raftsman_reconciler::Controller::plan`] over a `View`. This
 //! crate does no I/O, and planners use no clocks or randomness. The framework that runs them on the leader is in
-//! `controller`, and the scheduler in `scheduler`.
+//! `reconciler`, and the scheduler in `scheduler`.
 
 mod aggregation;
 mod autoscaler;

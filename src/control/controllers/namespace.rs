@@ -8,10 +8,10 @@ use k8s_openapi::api::core::v1::{Namespace, NamespaceCondition, NamespaceStatus}
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use raftsman_apimachinery::conditions;
 use raftsman_apimachinery::value::{At, set};
-use raftsman_controller::objects::{self, NAMESPACES, PODS};
-use raftsman_controller::plan::BURST;
-use raftsman_controller::{Action, Controller, Failure, Now, Plan, WorkKey, patch};
-use raftsman_registry::kind::Subresource;
+use raftsman_reconciler::objects::{self, NAMESPACES, PODS};
+use raftsman_reconciler::plan::BURST;
+use raftsman_reconciler::{Action, Controller, Failure, Now, Plan, WorkKey, patch};
+use raftsman_resources::kind::Subresource;
 use raftsman_state::Key;
 use raftsman_state::{Change, Object, View};
 use serde_json::{Value, json};
@@ -254,7 +254,7 @@ fn finalize(object: &Object) -> Option<Action> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raftsman_controller::testing::Cluster;
+    use raftsman_reconciler::testing::Cluster;
 
     fn cluster() -> (Cluster, Key) {
         let mut cluster = Cluster::default();

@@ -5,8 +5,8 @@
 use crate::NodeSummary;
 use crate::simulation::is_simulated;
 use ipnet::IpNet;
-use raftsman_controller::objects::{self, NODES};
-use raftsman_controller::{Action, Controller, Now, Plan, TypeMeta, WorkKey};
+use raftsman_reconciler::objects::{self, NODES};
+use raftsman_reconciler::{Action, Controller, Now, Plan, TypeMeta, WorkKey};
 use raftsman_state::Key;
 use raftsman_state::{Change, Object, Resource, View};
 use std::collections::HashSet;
@@ -150,7 +150,7 @@ fn from_u128(to_u128: u128, family: IpAddr) -> IpAddr {
 mod tests {
     use super::*;
     use k8s_openapi::api::core::v1::Node;
-    use raftsman_controller::testing::{Cluster, was_decoded};
+    use raftsman_reconciler::testing::{Cluster, was_decoded};
     use serde_json::{Value, json};
 
     fn node(name: &str, cidr: Option<&str>) -> Value {

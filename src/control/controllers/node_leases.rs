@@ -9,8 +9,8 @@ use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
 use raftsman_api::heartbeat;
 use raftsman_apimachinery::time;
-use raftsman_controller::objects::{self, LEASES, NODES};
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_reconciler::objects::{self, LEASES, NODES};
+use raftsman_reconciler::{Action, Controller, Now, Plan, WorkKey};
 use raftsman_state::Key;
 use raftsman_state::{Change, Resource, View};
 use serde_json::json;
@@ -140,7 +140,7 @@ mod tests {
     use crate::HeartbeatTable;
     use proptest::prelude::*;
     use proptest::test_runner::RngSeed;
-    use raftsman_controller::testing::Cluster;
+    use raftsman_reconciler::testing::Cluster;
 
     #[test]
     fn lease_is_renewed_only_while_the_node_sends_heartbeats() {

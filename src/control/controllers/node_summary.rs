@@ -148,7 +148,7 @@ impl NodeSummary {
 mod tests {
     use super::*;
     use raftsman_apimachinery::value::set;
-    use raftsman_controller::testing::Cluster;
+    use raftsman_reconciler::testing::Cluster;
     use serde_json::json;
 
     #[test]

@@ -1,7 +1,7 @@
 //! Pod counts for workload statuses.
 
 use jiff::Timestamp;
-use raftsman_controller::PodSummary;
+use raftsman_reconciler::PodSummary;
 use std::time::Duration;
 
 /// Pod counts by state. Terminated pods are not counted.

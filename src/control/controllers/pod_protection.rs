@@ -7,8 +7,8 @@ use raftsman_api::fencing::{PROTECTED_CONDITION, Protection, has_identity};
 use raftsman_api::volumes::POD_CLAIM_INDEX;
 use raftsman_apimachinery::conditions;
 use raftsman_config::FencingMode;
-use raftsman_controller::objects::{self, CSI_DRIVERS, NODES, POD_NODE, PODS, STATEFUL_SETS, VOLUMES};
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, ownership, pods};
+use raftsman_reconciler::objects::{self, CSI_DRIVERS, NODES, POD_NODE, PODS, STATEFUL_SETS, VOLUMES};
+use raftsman_reconciler::{Action, Controller, Now, Plan, WorkKey, ownership, pods};
 use raftsman_state::{Change, Key, Object, Resource, View};
 use serde_json::json;
 use std::time::Duration;
@@ -119,8 +119,8 @@ mod tests {
     use raftsman_api::fencing::{ANNOTATION, CONDITION};
     use raftsman_apimachinery::meta;
     use raftsman_apimachinery::value::At;
-    use raftsman_controller::placement::FixedPlacement;
-    use raftsman_controller::testing::Cluster;
+    use raftsman_reconciler::placement::FixedPlacement;
+    use raftsman_reconciler::testing::Cluster;
     use serde_json::Value;
     use std::sync::Arc;
 

@@ -6,11 +6,11 @@
 use crate::crd::crd_key;
 use raftsman_apimachinery::value::At;
 use raftsman_cel::{Environment, Type};
-use raftsman_controller::objects::{ADMISSION_POLICIES, keys};
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
-use raftsman_registry::crd::{KIND_INDEX, served_kinds};
-use raftsman_registry::kind::{Schema, Strategy};
-use raftsman_registry::registry;
+use raftsman_reconciler::objects::{ADMISSION_POLICIES, keys};
+use raftsman_reconciler::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_resources::crd::{KIND_INDEX, served_kinds};
+use raftsman_resources::kind::{Schema, Strategy};
+use raftsman_resources::registry;
 use raftsman_state::{Change, Object, Resource, View};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -129,7 +129,7 @@ fn custom_kind(crd: &Arc<Object>, version: &str) -> Option<Arc<dyn Strategy>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raftsman_controller::testing::Cluster;
+    use raftsman_reconciler::testing::Cluster;
     use raftsman_state::Key;
 
     #[test]

@@ -5,8 +5,8 @@
 
 use crate::service_accounts::affected_namespace;
 use k8s_openapi::api::core::v1::ConfigMap;
-use raftsman_controller::objects::{self, CONFIG_MAPS, NAMESPACES, keys};
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_reconciler::objects::{self, CONFIG_MAPS, NAMESPACES, keys};
+use raftsman_reconciler::{Action, Controller, Now, Plan, WorkKey};
 use raftsman_state::Key;
 use raftsman_state::{Change, View};
 use serde_json::json;
@@ -63,7 +63,7 @@ impl Controller for RootCaPublisher {
 mod tests {
     use super::*;
     use raftsman_apimachinery::value::At;
-    use raftsman_controller::testing::Cluster;
+    use raftsman_reconciler::testing::Cluster;
 
     #[test]
     fn publishes_and_updates_the_ca() {

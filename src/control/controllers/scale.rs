@@ -3,9 +3,9 @@
 use crate::crd::crd_key;
 use raftsman_apimachinery::selector::Selector;
 use raftsman_apimachinery::value::{At, set};
-use raftsman_registry::crd::{KIND_INDEX, served_kinds};
-use raftsman_registry::kind::{ScalePaths, Strategy, Subresource};
-use raftsman_registry::registry::{self, Kinds};
+use raftsman_resources::crd::{KIND_INDEX, served_kinds};
+use raftsman_resources::kind::{ScalePaths, Strategy, Subresource};
+use raftsman_resources::registry::{self, Kinds};
 use raftsman_state::{Object, Resource, View};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -115,7 +115,7 @@ impl ScalableKind {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raftsman_controller::testing::Cluster;
+    use raftsman_reconciler::testing::Cluster;
     use raftsman_state::Key;
 
     #[test]

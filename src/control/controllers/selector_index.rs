@@ -3,7 +3,7 @@
 
 use parking_lot::Mutex;
 use raftsman_apimachinery::selector::{Operator, Requirement, Selector};
-use raftsman_controller::selector::matches;
+use raftsman_reconciler::selector::matches;
 use raftsman_state::{Key, Object, Resource, View};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -169,8 +169,8 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
     use raftsman_apimachinery::value::At;
-    use raftsman_controller::objects::{BUDGETS, PODS};
-    use raftsman_controller::testing::Cluster;
+    use raftsman_reconciler::objects::{BUDGETS, PODS};
+    use raftsman_reconciler::testing::Cluster;
     use serde_json::{Value, json};
 
     fn selector_of(budget: &Object) -> Option<Selector> {

@@ -2,8 +2,8 @@
 //!
 //! Mirrors Kubernetes' `pkg/controller/serviceaccount/serviceaccounts_controller.go`.
 
-use raftsman_controller::objects::{NAMESPACES, SERVICE_ACCOUNTS, keys};
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_reconciler::objects::{NAMESPACES, SERVICE_ACCOUNTS, keys};
+use raftsman_reconciler::{Action, Controller, Now, Plan, WorkKey};
 use raftsman_state::Key;
 use raftsman_state::{Change, View};
 use serde_json::json;
@@ -52,7 +52,7 @@ impl Controller for ServiceAccountController {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raftsman_controller::testing::Cluster;
+    use raftsman_reconciler::testing::Cluster;
 
     #[test]
     fn default_account_is_created_and_recreated_in_active_namespaces() {

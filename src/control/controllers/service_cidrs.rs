@@ -6,8 +6,8 @@
 use ipnet::IpNet;
 use k8s_openapi::api::networking::v1::ServiceCIDR;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
-use raftsman_controller::objects::{self, IP_ADDRESSES, SERVICE_CIDRS};
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_reconciler::objects::{self, IP_ADDRESSES, SERVICE_CIDRS};
+use raftsman_reconciler::{Action, Controller, Now, Plan, WorkKey};
 use raftsman_state::{Change, Object, Resource, View};
 use serde_json::json;
 use std::net::IpAddr;
@@ -120,7 +120,7 @@ impl Controller for ServiceCidrController {
 mod tests {
     use super::*;
     use raftsman_apimachinery::value::{At, set};
-    use raftsman_controller::testing::Cluster;
+    use raftsman_reconciler::testing::Cluster;
 
     fn address(ip: &str) -> serde_json::Value {
         let labels = json!({ "ipaddress.kubernetes.io/managed-by": "ipallocator.k8s.io" });

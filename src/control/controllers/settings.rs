@@ -43,8 +43,8 @@ use crate::volumes::{
 use crate::{AdapterMetrics, Heartbeats, UsageSource};
 use ipnet::IpNet;
 use raftsman_config::{FencingMode, LoadBalancerConfig};
-use raftsman_controller::Controller;
-use raftsman_controller::placement::PlacementCheck;
+use raftsman_reconciler::Controller;
+use raftsman_reconciler::placement::PlacementCheck;
 use raftsman_state::Key;
 use serde_json::Value;
 use std::sync::Arc;
@@ -162,8 +162,8 @@ pub fn all(settings: Settings) -> Vec<Arc<dyn Controller>> {
 mod tests {
     use super::*;
     use crate::{HeartbeatTable, UsageTable};
-    use raftsman_controller::Now;
-    use raftsman_controller::testing::extremes;
+    use raftsman_reconciler::Now;
+    use raftsman_reconciler::testing::extremes;
 
     /// Finishes in seconds or effectively never: a planner that loops up to a user-supplied number takes hours.
     #[test]
@@ -184,7 +184,7 @@ mod tests {
                 default_toleration_seconds: 0,
                 fencing_mode: FencingMode::Auto,
                 rebalance_after_failover: true,
-                placement: Arc::new(raftsman_controller::placement::FixedPlacement { fits: true }),
+                placement: Arc::new(raftsman_reconciler::placement::FixedPlacement { fits: true }),
                 fencing_deadline: Duration::from_secs(30),
                 cluster_cidrs: vec![("10.244.0.0/16".parse().unwrap(), 24), ("fd00::/56".parse().unwrap(), 64)],
                 node_ports: (30000, 32767),

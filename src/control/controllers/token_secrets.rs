@@ -9,8 +9,8 @@ use k8s_openapi::api::core::v1::ServiceAccount;
 use raftsman_api::token_secret::{ACCOUNT_INDEX, ACCOUNT_NAME, ACCOUNT_UID, SECRET_TYPE};
 use raftsman_apimachinery::meta::annotation;
 use raftsman_apimachinery::value::At;
-use raftsman_controller::objects::{self, SECRETS, SERVICE_ACCOUNTS};
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_reconciler::objects::{self, SECRETS, SERVICE_ACCOUNTS};
+use raftsman_reconciler::{Action, Controller, Now, Plan, WorkKey};
 use raftsman_state::Key;
 use raftsman_state::{Change, Object, View};
 use serde_json::{Map, Value, json};
@@ -119,7 +119,7 @@ fn remove_references(view: &View, deleted: &Key) -> Plan {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raftsman_controller::testing::Cluster;
+    use raftsman_reconciler::testing::Cluster;
     use raftsman_state::{Meta, Op, Txn};
 
     fn controller(ca: &str) -> TokenSecretController {

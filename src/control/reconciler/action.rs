@@ -1,7 +1,7 @@
 //! The actions of a plan, as plain data.
 
 use raftsman_api::propagation::Propagation;
-use raftsman_registry::kind::Subresource;
+use raftsman_resources::kind::Subresource;
 use raftsman_state::Key;
 use raftsman_state::Object;
 use serde_json::Value;

@@ -3,7 +3,7 @@
 
 use crate::Action;
 use crate::objects::EVENTS;
-use raftsman_registry::kind::Subresource;
+use raftsman_resources::kind::Subresource;
 
 /// For controllers that handle objects of every kind.
 const ANY: &[&str] = &["*"];

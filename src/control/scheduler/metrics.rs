@@ -114,8 +114,8 @@ impl SchedulerMetrics {
 mod tests {
     use super::*;
     use crate::SchedulerDriver;
-    use raftsman_controller::testing::Cluster;
-    use raftsman_controller::{WorkKey, objects};
+    use raftsman_reconciler::testing::Cluster;
+    use raftsman_reconciler::{WorkKey, objects};
     use serde_json::{Value, json};
 
     fn pod(name: &str, cpu: &str, gates: &[Value]) -> Value {

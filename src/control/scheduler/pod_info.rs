@@ -11,7 +11,7 @@ use crate::term::PodTerms;
 use k8s_openapi::api::core::v1::{Affinity, Container, Pod, PodSpec, ResourceRequirements, Toleration};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use raftsman_api::devices::{self, ClaimSource};
-use raftsman_controller::pods;
+use raftsman_reconciler::pods;
 use raftsman_state::Key;
 use raftsman_state::{Meta, Object};
 use std::collections::BTreeMap;

@@ -4,7 +4,7 @@ use crate::PodInfo;
 use k8s_openapi::api::core::v1::{Affinity, PodAffinityTerm, WeightedPodAffinityTerm};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use raftsman_apimachinery::selector::{Operator, Requirement, Selector};
-use raftsman_controller::objects;
+use raftsman_reconciler::objects;
 use raftsman_state::Key;
 use raftsman_state::{Meta, Object, View};
 

@@ -4,8 +4,8 @@
 use crate::extender::ExtenderInput;
 use crate::{Decision, Index, PodInfo, Scheduler, SchedulingQueue, VolumeRequirements};
 use k8s_openapi::api::core::v1::Pod;
-use raftsman_controller::testing::Cluster;
 use raftsman_decode::decoded;
+use raftsman_reconciler::testing::Cluster;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -64,7 +64,7 @@ pub fn index(cluster: &Cluster) -> Index {
 
 pub fn pod_info(cluster: &Cluster, name: &str) -> Arc<PodInfo> {
     let view = cluster.view();
-    let key = raftsman_state::Key::new(&raftsman_controller::objects::PODS, "x", name);
+    let key = raftsman_state::Key::new(&raftsman_reconciler::objects::PODS, "x", name);
     let object = view.get(&key).unwrap_or_else(|| panic!("no {key}"));
     let pod = object.typed(decoded::<Pod>).unwrap();
     let mut pod_info = PodInfo::for_pending(object, &pod);

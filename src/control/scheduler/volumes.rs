@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::{NodeSelector, PersistentVolume, PersistentVolum
 use k8s_openapi::api::storage::v1::StorageClass;
 use raftsman_api::node_affinity;
 use raftsman_api::volumes::{LOCAL_PATH, SELECTED_NODE, is_owned_by};
-use raftsman_controller::{objects, volume_matching};
+use raftsman_reconciler::{objects, volume_matching};
 use raftsman_state::Key;
 use raftsman_state::{Object, View};
 use std::sync::Arc;

@@ -12,7 +12,7 @@ use raftsman_apiserver::write::{
 };
 use raftsman_master_base::encrypted::ADDONS;
 use raftsman_master_base::{LeaderStatus, tables};
-use raftsman_registry::crd::CRDS;
+use raftsman_resources::crd::CRDS;
 use raftsman_state::store::Members;
 use raftsman_state::{Compare, Key, Op, View};
 use raftsman_util::panic_guard::{Panicked, try_catch_blocking};

@@ -3,7 +3,7 @@
 use crate::plan::elapsed;
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use raftsman_controller::Clock;
+use raftsman_reconciler::Clock;
 use raftsman_util::metrics::Registry;
 use serde::Serialize;
 use std::collections::BTreeMap;

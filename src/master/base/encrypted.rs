@@ -3,7 +3,7 @@
 use raftsman_apiserver::write::Target;
 use raftsman_config::EncryptionConfig;
 use raftsman_federation::membership::WORKS;
-use raftsman_registry::registry::{self, Kinds};
+use raftsman_resources::registry::{self, Kinds};
 use raftsman_state::Resource;
 
 /// The store's table for add-ons. No API request reaches it: it is no built-in kind's, and the group of a CRD must contain

@@ -8,7 +8,6 @@ use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::time;
 use raftsman_apimachinery::value::At as _;
 use raftsman_apiserver::write::{PatchKind, WriteOptions};
-use raftsman_controller::objects::{NAMESPACES, SECRETS};
 use raftsman_federation::membership::api::{
     Connection, Heartbeat, HeartbeatResponse, NewCluster, RegisterRequest, TokenRequest, TokenResponse,
 };
@@ -23,7 +22,8 @@ use raftsman_federation::membership::{
 use raftsman_federation::model::{NAMESPACE, member_namespace};
 use raftsman_federation::placement::pinned_templates;
 use raftsman_master_base::host_of;
-use raftsman_registry::kind::Subresource;
+use raftsman_reconciler::objects::{NAMESPACES, SECRETS};
+use raftsman_resources::kind::Subresource;
 use raftsman_state::{Key, View};
 use serde_json::json;
 use std::net::{IpAddr, SocketAddr};

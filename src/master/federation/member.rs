@@ -6,7 +6,6 @@ use crate::objects::{config_map, conflict, key_of, secret, secret_value};
 use jiff::Timestamp;
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At as _;
-use raftsman_controller::objects::{CONFIG_MAPS, NAMESPACES, SECRETS};
 use raftsman_federation::membership::api::{Connection, FederationStatus, MemberStatus, NewCluster, RegisterRequest};
 use raftsman_federation::membership::registration::{self, check_cluster};
 use raftsman_federation::membership::token::JoinToken;
@@ -15,6 +14,7 @@ use raftsman_federation::membership::{
 };
 use raftsman_federation::model::{GROUP, NAMESPACE, SHARED_NAMESPACE};
 use raftsman_federation::services::{SERVICE_IMPORTS, is_managed_import};
+use raftsman_reconciler::objects::{CONFIG_MAPS, NAMESPACES, SECRETS};
 use raftsman_state::{Key, Resource, View};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;

@@ -8,7 +8,6 @@ use crate::{Federation, liveness};
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, join_all};
 use raftsman_apimachinery::status::Status;
-use raftsman_controller::{Limits, Runner, SystemClock};
 use raftsman_federation::membership::mirror::Collection;
 use raftsman_federation::membership::{
     self, CLUSTER_REPORTS, LocalCluster, PEER_REPORTS, membership_key, registration,
@@ -16,6 +15,7 @@ use raftsman_federation::membership::{
 use raftsman_federation::model::NAMESPACE;
 use raftsman_master_base::tables;
 use raftsman_master_leader::{ApiExecutor, StoreViews};
+use raftsman_reconciler::{Limits, Runner, SystemClock};
 use raftsman_state::{Key, View};
 use raftsman_util::panic_guard;
 use std::convert::Infallible;

@@ -5,7 +5,7 @@ use raftsman_apiserver::ApiConfig;
 use raftsman_apiserver::write::{Api, PatchKind, WriteOptions};
 use raftsman_federation::membership::{LocalCluster, all_crds, local_cluster, registration};
 use raftsman_federation::model::{NAMESPACE, member_namespace};
-use raftsman_registry::kind::Subresource;
+use raftsman_resources::kind::Subresource;
 use raftsman_state::memory::MemoryStore;
 use serde_json::json;
 use std::sync::Arc;

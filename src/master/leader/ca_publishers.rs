@@ -1,9 +1,9 @@
 //! Runs the controllers that publish the cluster's CAs, and restarts them when the CAs change.
 
 use crate::{ApiExecutor, StoreViews};
-use raftsman_controller::{Limits, Runner, SystemClock};
 use raftsman_controllers::{SignToken, ca_publishers};
 use raftsman_pki::HostCredentials;
+use raftsman_reconciler::{Limits, Runner, SystemClock};
 use raftsman_state::store::Store;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;

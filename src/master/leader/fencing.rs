@@ -6,12 +6,12 @@ use k8s_openapi::api::core::v1::Node;
 use raftsman_api::fencing::{Witness, WitnessSet, confirms_silence, witness_sets};
 use raftsman_apiserver::{NodeAddress, NodeClients, node_address};
 use raftsman_config::HostConfig;
-use raftsman_controller::objects::{self, NODES, POD_NODE};
-use raftsman_controller::{Clock as _, SystemClock};
 use raftsman_controllers::fencing::declared_policy;
 use raftsman_controllers::{HeartbeatTable, Heartbeats as _, NodeSummary};
 use raftsman_proto::v1::SilenceRequest;
 use raftsman_proto::v1::fencing_client::FencingClient;
+use raftsman_reconciler::objects::{self, NODES, POD_NODE};
+use raftsman_reconciler::{Clock as _, SystemClock};
 use raftsman_state::Key;
 use raftsman_state::store::Store;
 use raftsman_state::{Object, View};
@@ -172,7 +172,7 @@ async fn confirm<'a, F: Future<Output = Result<Duration, RequestError>>>(
 mod tests {
     use super::*;
     use raftsman_api::fencing::{FENCED_VOLUMES_ANNOTATION, VolumeFencingReport};
-    use raftsman_controller::testing::{Cluster, was_decoded};
+    use raftsman_reconciler::testing::{Cluster, was_decoded};
     use serde_json::json;
 
     const WAIT: Duration = Duration::from_secs(34);

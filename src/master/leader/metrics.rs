@@ -1,6 +1,6 @@
 //! Metrics of the scheduler, the controllers and their requests. They are process-wide, so counters outlast a leadership.
 
-use raftsman_controller::{Action, work_queue_metrics};
+use raftsman_reconciler::{Action, work_queue_metrics};
 use raftsman_scheduler::SchedulerMetrics;
 use raftsman_util::metrics::{Counter, Family, Histogram, Registry};
 use std::sync::{Arc, LazyLock};

@@ -1,8 +1,8 @@
 //! Builds the summaries of changed Nodes on every master, so that a new leader's passes over all nodes parse none.
 
-use raftsman_controller::objects::NODES;
 use raftsman_controllers::NodeSummary;
 use raftsman_master_base::tables;
+use raftsman_reconciler::objects::NODES;
 use raftsman_state::View;
 use raftsman_state::store::Store;
 use raftsman_util::panic_guard;

@@ -1,8 +1,8 @@
 //! Records when the leader has a quorum. A partitioned leader keeps its term if the others cannot elect a successor,
 //! and what it decided meanwhile commits afterwards, so it must not mistake its own isolation for the loss of nodes.
 
-use raftsman_controller::Clock;
 use raftsman_controllers::HeartbeatTable;
+use raftsman_reconciler::Clock;
 use raftsman_state::store::Store;
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
 //! Supplies the store's views to the controller runner.
 
-use raftsman_controller::ViewSource;
+use raftsman_reconciler::ViewSource;
 use raftsman_state::View;
 use raftsman_state::store::Store;
 use std::sync::Arc;

@@ -2,11 +2,11 @@ use super::*;
 use crate::events::EventCollector;
 use crate::ingest::Sender;
 use k8s_openapi::api::core::v1::Node;
-use raftsman_controller::objects::NODES;
-use raftsman_controller::testing::was_decoded;
 use raftsman_logs::model::{Channel, ContainerSource, LogReader, Record, Source, StreamId, StreamInfo};
 use raftsman_logs::store::{Limits, Store as LogStore};
 use raftsman_pki::HostIdentity;
+use raftsman_reconciler::objects::NODES;
+use raftsman_reconciler::testing::was_decoded;
 use raftsman_state::memory::MemoryStore;
 use raftsman_state::{Body, Meta, Op, Txn};
 

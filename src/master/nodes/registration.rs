@@ -8,7 +8,7 @@ use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::{At, copy};
 use raftsman_apiserver::admission::node_may_set_label;
 use raftsman_apiserver::auth::UserInfo;
-use raftsman_controller::{EventSource, EventSpec, EventType, ObjectRef};
+use raftsman_reconciler::{EventSource, EventSpec, EventType, ObjectRef};
 use raftsman_state::{Key, Resource};
 use serde_json::{Value, json};
 use std::net::IpAddr;

@@ -14,7 +14,6 @@ use raftsman_apiserver::NodeClients;
 use raftsman_apiserver::auth::PodTokenParams;
 use raftsman_apiserver::write::Api;
 use raftsman_config::Role;
-use raftsman_controller::EventRecorder;
 use raftsman_master_base::Identity;
 use raftsman_pki::NODES_GROUP;
 use raftsman_proto::v1::masters_server::Masters;
@@ -23,6 +22,7 @@ use raftsman_proto::v1::{
     NodeMessage, PodCertificateRequest, PodCertificateResponse, PodTokenRequest, PodTokenResponse, RenewRequest,
     RenewResponse,
 };
+use raftsman_reconciler::EventRecorder;
 use raftsman_state::store::Members;
 use std::sync::Arc;
 use std::time::Duration;

@@ -7,7 +7,7 @@ use raftsman_apimachinery::value::{At, remove, set};
 use raftsman_apiserver::write::{Target, WriteOptions};
 use raftsman_decode::decoded;
 use raftsman_proto::v1::{Answer, DriversReport, VolumeReport};
-use raftsman_registry::kind::Subresource;
+use raftsman_resources::kind::Subresource;
 use raftsman_state::{Key, Resource};
 use serde_json::{Value, json};
 

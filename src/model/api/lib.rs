@@ -2,7 +2,7 @@
 //!
 //! This crate holds what several components must compute alike: pod resource totals, taints, node affinity, disruption
 //! budgets, fencing rules, NetworkPolicies as nodes receive them, and shared labels and annotations. It does no I/O and
-//! reads no clock (time is passed in). Defaults and validation belong in `registry`, and machinery that is independent
+//! reads no clock (time is passed in). Defaults and validation belong in `resources`, and machinery that is independent
 //! of any kind in `apimachinery`.
 
 pub mod backend;

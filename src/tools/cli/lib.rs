@@ -2,7 +2,7 @@
 //!
 //! Contains the kubectl-compatible verbs, the commands that administer a cluster, and the initial PKI of a cluster.
 //! Kubeconfig handling, failover between masters and output formats belong in `client`, commands that only work on the
-//! cluster's own machine in `local`, and rules about objects in `registry`.
+//! cluster's own machine in `local`, and rules about objects in `resources`.
 
 pub mod apply;
 pub mod backup;

@@ -12,8 +12,8 @@ use raftsman_api::lineage::boot::{ran_elsewhere, waits_for_master};
 use raftsman_api::lineage::history::{Conflict, Lineage, NodeEncounter, Reaction, may_follow, react_to_node};
 use raftsman_api::lineage::volume::{MountPlan, VolumeFacts, expects_files, plan_mount, waits_for_predecessor};
 use raftsman_config::Timing;
-use raftsman_controller::Now;
 use raftsman_controllers::watched_since;
+use raftsman_reconciler::Now;
 use std::time::Duration;
 
 /// Of a pod that cannot fail over.

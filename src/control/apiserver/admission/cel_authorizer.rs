@@ -5,7 +5,7 @@
 use super::AdmissionContext;
 use crate::auth::{Access, Attributes, UserInfo};
 use raftsman_cel::{Authorizer, Check, Decision};
-use raftsman_registry::kind::Subresource;
+use raftsman_resources::kind::Subresource;
 use raftsman_state::View;
 
 /// Authorizes against the view that the write is planned on.

@@ -60,7 +60,7 @@ mod tests {
     use crate::config::ApiConfig;
     use crate::write::{Api, Caller, Target, WriteOptions};
     use raftsman_apimachinery::value::set;
-    use raftsman_registry::kind::Subresource;
+    use raftsman_resources::kind::Subresource;
     use raftsman_state::memory::MemoryStore;
     use serde_json::json;
     use std::sync::Arc;

@@ -5,8 +5,8 @@
 use super::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::webhook_client::PlanError;
 use raftsman_apimachinery::status::Status;
-use raftsman_registry::crd::CRDS;
-use raftsman_registry::kind::Schema;
+use raftsman_resources::crd::CRDS;
+use raftsman_resources::kind::Schema;
 use raftsman_state::{Key, Resource};
 
 /// Upstream makes this check in its custom resource handler.

@@ -9,9 +9,9 @@ use raftsman_api::devices::ADMIN_ACCESS_LABEL;
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::status::{Cause, Status};
 use raftsman_apimachinery::value::At;
-use raftsman_registry::kind::Subresource;
-use raftsman_registry::kinds::pod::new_rules;
-use raftsman_registry::meta_validation;
+use raftsman_resources::kind::Subresource;
+use raftsman_resources::kinds::pod::new_rules;
+use raftsman_resources::meta_validation;
 use raftsman_state::{Key, Resource};
 use serde_json::Value;
 

@@ -10,8 +10,8 @@ use k8s_openapi::api::core::v1::{LimitRange, LimitRangeSpec};
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::status::Status;
 use raftsman_decode::decoded;
-use raftsman_registry::kind::Subresource;
-use raftsman_registry::limits;
+use raftsman_resources::kind::Subresource;
+use raftsman_resources::limits;
 use raftsman_state::{Resource, View};
 
 pub(super) struct LimitRanger;

@@ -6,7 +6,7 @@
 use super::{AdmissionContext, Operation};
 use raftsman_apimachinery::selector::Selector;
 use raftsman_apimachinery::value::At;
-use raftsman_registry::kind::{KindInfo, Strategy};
+use raftsman_resources::kind::{KindInfo, Strategy};
 use raftsman_state::{Key, Resource};
 use serde_json::Value;
 use std::sync::Arc;

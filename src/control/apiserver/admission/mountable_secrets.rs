@@ -76,7 +76,7 @@ mod tests {
     use crate::config::ApiConfig;
     use crate::write::{Api, Caller, PatchKind, Target, WriteOptions};
     use raftsman_apimachinery::patch;
-    use raftsman_registry::kind::Subresource;
+    use raftsman_resources::kind::Subresource;
     use raftsman_state::level;
     use raftsman_state::memory::MemoryStore;
     use serde_json::{Value, json};

@@ -10,7 +10,7 @@ use crate::write::Effects;
 use raftsman_apimachinery::meta::{self, OwnerRef};
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At;
-use raftsman_registry::kind::Subresource;
+use raftsman_resources::kind::Subresource;
 use serde_json::Value;
 
 const OWNERS: &str = "metadata.ownerReferences";

@@ -195,7 +195,7 @@ mod tests {
     use crate::auth::UserInfo;
     use crate::config::ApiConfig;
     use crate::write::{Api, Caller, PatchKind, Target, WriteOptions};
-    use raftsman_registry::kind::Subresource;
+    use raftsman_resources::kind::Subresource;
     use raftsman_state::memory::MemoryStore;
     use raftsman_state::store::Store as _;
     use raftsman_state::{Body, Meta, Op, Txn};

@@ -9,7 +9,7 @@ use raftsman_api::pod::requests;
 use raftsman_apimachinery::quantity::Quantity;
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::{At, set};
-use raftsman_registry::kind::Subresource;
+use raftsman_resources::kind::Subresource;
 use raftsman_state::{Key, Resource};
 use serde_json::{Value, json};
 
@@ -74,7 +74,7 @@ mod tests {
     use crate::config::ApiConfig;
     use crate::write::{Api, Caller, Target, WriteOptions};
     use raftsman_apimachinery::value::set;
-    use raftsman_registry::kind::Subresource;
+    use raftsman_resources::kind::Subresource;
     use raftsman_state::memory::MemoryStore;
     use serde_json::{Value, json};
     use std::sync::Arc;

@@ -9,8 +9,8 @@ use crate::write::Effects;
 use raftsman_api::tenant;
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::status::{Cause, Status};
-use raftsman_registry::kind::Subresource;
-use raftsman_registry::pod_security::{
+use raftsman_resources::kind::Subresource;
+use raftsman_resources::pod_security::{
     Level, LevelVersion, Policy, check_existing_pods, extract_pod, is_significant_update, violations,
 };
 use raftsman_state::{Key, Resource};

@@ -13,7 +13,7 @@ use raftsman_api::volumes::TOKEN_VOLUME_PREFIX;
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::{At, list_mut, push, set};
 use raftsman_apimachinery::{meta, names};
-use raftsman_registry::kind::Subresource;
+use raftsman_resources::kind::Subresource;
 use raftsman_state::{Key, Resource};
 use serde_json::{Value, json};
 

@@ -5,7 +5,7 @@ use super::quota::MARKER_RESOURCE;
 use crate::revision_cache::RevisionCache;
 use crate::write::Target;
 use raftsman_apimachinery::value::At;
-use raftsman_registry::kind::Subresource;
+use raftsman_resources::kind::Subresource;
 use raftsman_state::{Key, Object, Resource, Table, View, level};
 use serde_json::Value;
 use std::sync::LazyLock;

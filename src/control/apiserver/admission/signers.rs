@@ -9,7 +9,7 @@ use crate::write::Effects;
 use raftsman_apimachinery::status::{Cause, Status};
 use raftsman_apimachinery::time;
 use raftsman_apimachinery::value::At;
-use raftsman_registry::kind::Subresource;
+use raftsman_resources::kind::Subresource;
 
 /// A pod certificate's `notBefore` must be within this many seconds of its issuance.
 const MAX_CLOCK_SKEW_SECS: i64 = 300;

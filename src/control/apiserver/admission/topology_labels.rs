@@ -7,7 +7,7 @@ use crate::webhook_client::PlanError;
 use crate::write::stored_controller;
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::{At, ensure};
-use raftsman_registry::kind::Subresource;
+use raftsman_resources::kind::Subresource;
 use raftsman_state::{Key, Object, Resource};
 use serde_json::Value;
 

@@ -7,7 +7,7 @@ mod services;
 use crate::config::ApiConfig;
 use crate::write::{Effects, Target};
 use raftsman_apimachinery::status::Status;
-use raftsman_registry::kind::RequestTime;
+use raftsman_resources::kind::RequestTime;
 use raftsman_state::{Body, Compare, Key, Meta, Op, View};
 use serde_json::Value;
 use std::sync::Arc;

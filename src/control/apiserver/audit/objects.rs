@@ -3,7 +3,7 @@
 use flate2::read::GzDecoder;
 use raftsman_apimachinery::value::{At, list_mut, remove};
 use raftsman_apimachinery::yaml;
-use raftsman_registry::{cbor, protobuf};
+use raftsman_resources::{cbor, protobuf};
 use serde_json::Value;
 use std::io::Read as _;
 

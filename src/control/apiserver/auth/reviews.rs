@@ -7,7 +7,7 @@
 use super::{Access, Attributes, Decision, MASTERS, Rule, UserInfo};
 use raftsman_apimachinery::status::{Cause, Status};
 use raftsman_apimachinery::value::{At, set, set_default};
-use raftsman_registry::reviews::REVIEWS;
+use raftsman_resources::reviews::REVIEWS;
 use raftsman_state::View;
 use serde_json::{Value, json};
 
@@ -176,7 +176,7 @@ fn parse_attributes(body: &Value) -> Result<Attributes, Cause> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raftsman_registry::reviews::GROUPS;
+    use raftsman_resources::reviews::GROUPS;
 
     fn run_review(plural: &str, namespace: &str, spec: Value) -> Result<Value, Status> {
         let admin = UserInfo::new("admin", [MASTERS.to_owned()]);

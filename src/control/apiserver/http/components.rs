@@ -8,7 +8,7 @@ use super::negotiate::{self, Format, Shape};
 use super::response::{self, HttpResponse};
 use super::table;
 use raftsman_apimachinery::status::Status;
-use raftsman_registry::kind::Column;
+use raftsman_resources::kind::Column;
 use serde_json::{Value, json};
 
 pub(super) const PLURAL: &str = "componentstatuses";

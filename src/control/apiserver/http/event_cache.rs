@@ -5,7 +5,7 @@ use super::table::Columns;
 use crate::read::{Event, EventKind};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use raftsman_registry::kind::Strategy;
+use raftsman_resources::kind::Strategy;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

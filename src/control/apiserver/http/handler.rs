@@ -25,7 +25,7 @@ use http::{HeaderMap, Method, Request};
 use http_body_util::Full;
 use hyper::body::Body as HttpBody;
 use raftsman_apimachinery::status::Status;
-use raftsman_registry::registry::Kinds;
+use raftsman_resources::registry::Kinds;
 use raftsman_state::store::StoreStatus;
 use raftsman_state::{View, level};
 use raftsman_util::panic_guard;

@@ -6,7 +6,7 @@ use super::Params;
 use http::HeaderMap;
 use http::header::{ACCEPT, ACCEPT_ENCODING, USER_AGENT};
 use raftsman_apimachinery::status::Status;
-use raftsman_registry::{cbor, protobuf};
+use raftsman_resources::{cbor, protobuf};
 
 /// The requested representation of an object (`as=`).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

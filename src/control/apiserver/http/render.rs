@@ -8,8 +8,8 @@ use crate::read::Event;
 use crate::write::request_time;
 use bytes::{Bytes, BytesMut};
 use raftsman_apimachinery::status::Status;
-use raftsman_registry::kind::Strategy;
-use raftsman_registry::{cbor, protobuf};
+use raftsman_resources::kind::Strategy;
+use raftsman_resources::{cbor, protobuf};
 use raftsman_state::Object;
 use serde::Deserialize;
 use serde_json::json;
@@ -188,7 +188,7 @@ pub(crate) fn bookmark(kind: &dyn Strategy, revision: u64, bookmark: Bookmark, o
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raftsman_registry::registry;
+    use raftsman_resources::registry;
     use serde_json::Value;
 
     #[test]

@@ -9,7 +9,7 @@ use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Body;
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::strict;
-use raftsman_registry::{cbor, protobuf};
+use raftsman_resources::{cbor, protobuf};
 use serde_json::Value;
 use std::error::Error;
 use std::time::Duration;

@@ -9,7 +9,7 @@ use http::header::{CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, HeaderName, RE
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At;
-use raftsman_registry::{cbor, protobuf};
+use raftsman_resources::{cbor, protobuf};
 use serde_json::Value;
 use std::io::Write as _;
 

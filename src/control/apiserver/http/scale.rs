@@ -8,7 +8,7 @@ use crate::write::{Target, scale_of, served_json};
 use raftsman_apimachinery::duration;
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At as _;
-use raftsman_registry::kind::Column;
+use raftsman_resources::kind::Column;
 use raftsman_state::Object;
 use serde_json::{Value, json};
 

@@ -6,7 +6,7 @@ use super::negotiate::Format;
 use super::render::RenderOptions;
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At;
-use raftsman_registry::kind::Strategy;
+use raftsman_resources::kind::Strategy;
 use raftsman_state::Object;
 use serde_json::{Value, json};
 

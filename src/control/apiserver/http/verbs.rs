@@ -16,7 +16,7 @@ use crate::usage;
 use crate::write::{Target, request_time, store_error};
 use hyper::upgrade::OnUpgrade;
 use raftsman_apimachinery::status::Status;
-use raftsman_registry::kind::{Schema, Subresource};
+use raftsman_resources::kind::{Schema, Subresource};
 use std::sync::Arc;
 
 /// Parses the requested response format.

@@ -22,7 +22,7 @@ use futures::{Stream, StreamExt as _};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderValue, Response};
 use raftsman_apimachinery::status::Status;
-use raftsman_registry::{cbor, protobuf};
+use raftsman_resources::{cbor, protobuf};
 use raftsman_state::View;
 use raftsman_state::store::Health;
 use raftsman_util::task;

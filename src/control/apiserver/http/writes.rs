@@ -15,7 +15,7 @@ use crate::write::{
 };
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At;
-use raftsman_registry::kind::Subresource;
+use raftsman_resources::kind::Subresource;
 use raftsman_state::Object;
 use serde_json::{Value, json};
 use std::sync::Arc;

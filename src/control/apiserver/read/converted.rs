@@ -1,7 +1,7 @@
 //! Field selectors on fields that exist only in the requested version: objects are converted first and then matched.
 
 use super::{Event, EventKind, Filter};
-use raftsman_registry::kind::Strategy;
+use raftsman_resources::kind::Strategy;
 use raftsman_state::{Object, ObjectName};
 use std::collections::HashSet;
 use std::sync::Arc;

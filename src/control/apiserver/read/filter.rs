@@ -4,7 +4,7 @@
 use super::scope::{Dimension, NODE_FIELD, Scope};
 use raftsman_apimachinery::selector::{FieldSelector, Selector};
 use raftsman_apimachinery::status::Status;
-use raftsman_registry::kind::{Schema, Strategy};
+use raftsman_resources::kind::{Schema, Strategy};
 use raftsman_state::Object;
 
 /// The label and field selectors of a request.

@@ -17,7 +17,7 @@ use raftsman_apimachinery::status::Status;
 use raftsman_proto::v1::stream_input::Input;
 use raftsman_proto::v1::stream_output::Output;
 use raftsman_proto::v1::{StreamInput, StreamOutput, StreamStart};
-use raftsman_registry::kind::Subresource;
+use raftsman_resources::kind::Subresource;
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;

@@ -15,8 +15,8 @@ use super::{Target, scale};
 use crate::webhook_client::PlanError;
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At;
-use raftsman_registry::crd::normalize_numbers;
-use raftsman_registry::kind::{Schema, Subresource};
+use raftsman_resources::crd::normalize_numbers;
+use raftsman_resources::kind::{Schema, Subresource};
 use serde_json::Value;
 
 pub(super) struct Apply<'a> {

@@ -11,8 +11,8 @@ use crate::admission::{Operation, Requester};
 use crate::webhook_client::PlanError;
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At;
-use raftsman_registry::kind::Subresource;
-use raftsman_registry::meta_validation;
+use raftsman_resources::kind::Subresource;
+use raftsman_resources::meta_validation;
 use raftsman_state::{Compare, Object};
 use serde_json::{Value, json};
 

@@ -19,10 +19,10 @@ use crate::webhook_client::PlanError;
 use raftsman_apimachinery::names;
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::{At, remove, set};
-use raftsman_registry::crd::CRDS;
-use raftsman_registry::kind::Schema;
-use raftsman_registry::kinds::Job;
-use raftsman_registry::meta_validation;
+use raftsman_resources::crd::CRDS;
+use raftsman_resources::kind::Schema;
+use raftsman_resources::kinds::Job;
+use raftsman_resources::meta_validation;
 use raftsman_state::{Compare, Key, Object, Resource, View};
 use serde_json::Value;
 

@@ -4,7 +4,7 @@
 use super::{FieldValidation, Target, WriteOptions};
 use raftsman_apimachinery::status::{Cause, Status};
 use raftsman_apimachinery::value::{At, at_mut, copy, set};
-use raftsman_registry::kind::{Decoded, Schema};
+use raftsman_resources::kind::{Decoded, Schema};
 use serde::de::Error as _;
 use serde_json::{Value, json};
 use std::collections::HashSet;
@@ -175,14 +175,14 @@ pub(super) fn canonical(target: &Target, object: &raftsman_state::Object) -> Res
         Ok(decoded) => decoded.object,
         Err(_) => served_json(target, object)?,
     };
-    raftsman_registry::unset_fields::add_zero_values(target.kind.schema(), &mut object);
+    raftsman_resources::unset_fields::add_zero_values(target.kind.schema(), &mut object);
     Ok(object)
 }
 
 /// Restores the nulls that [`canonical`] omits. JSON patches and applied atomic values are compared with what clients see.
 pub(super) fn with_unset_fields(target: &Target, object: &Value) -> Value {
     let mut served = object.clone();
-    raftsman_registry::unset_fields::add_unset_fields(target.kind.schema(), &mut served);
+    raftsman_resources::unset_fields::add_unset_fields(target.kind.schema(), &mut served);
     served
 }
 

@@ -7,8 +7,8 @@ use super::{DeleteOptions, Propagation, Target};
 use crate::allocator;
 use raftsman_apimachinery::value::{At, remove, set};
 use raftsman_apimachinery::{meta, time};
-use raftsman_registry::crd::CRDS;
-use raftsman_registry::kind::{DeletionGrace, RequestTime};
+use raftsman_resources::crd::CRDS;
+use raftsman_resources::kind::{DeletionGrace, RequestTime};
 use raftsman_state::{Op, Resource, View};
 use serde_json::Value;
 

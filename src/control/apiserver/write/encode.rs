@@ -8,7 +8,7 @@ use raftsman_apimachinery::bounds::MAX_OBJECT_BYTES;
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::{At, MAX_DEPTH, depth_within};
-use raftsman_registry::kind::Strategy;
+use raftsman_resources::kind::Strategy;
 use raftsman_state::{Body, Meta, Owner};
 use serde_json::Value;
 use std::sync::{Arc, LazyLock};
@@ -29,7 +29,7 @@ pub(super) fn draft(target: &Target, object: Value) -> Result<Draft, Status> {
         Some(stored) => (stored, target.kind.to_stored(object)),
         None => (&*target.kind, object),
     };
-    raftsman_registry::unset_fields::add_unset_fields(kind.schema(), &mut object);
+    raftsman_resources::unset_fields::add_unset_fields(kind.schema(), &mut object);
     if depth_within(&object, MAX_DEPTH).is_none() {
         let message = format!("the object must not be nested more than {MAX_DEPTH} levels deep");
         return Err(Status::new(422, "Invalid", message));

@@ -18,7 +18,7 @@ use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::time;
 use raftsman_apimachinery::value::set;
 use raftsman_decode::decoded;
-use raftsman_registry::kind::Subresource;
+use raftsman_resources::kind::Subresource;
 use raftsman_state::{Object, Resource};
 use serde_json::{Value, json};
 use std::sync::Arc;

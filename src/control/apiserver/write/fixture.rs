@@ -4,7 +4,7 @@
 use super::context::RequestInputs;
 use super::{Api, Caller, Target, WriteContext, WriteOptions};
 use crate::config::ApiConfig;
-use raftsman_registry::kind::RequestTime;
+use raftsman_resources::kind::RequestTime;
 use raftsman_state::memory::MemoryStore;
 use raftsman_state::store::Store;
 use raftsman_state::{Key, Object};

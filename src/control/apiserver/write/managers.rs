@@ -6,8 +6,8 @@ use super::decode::with_unset_fields;
 use super::{Caller, Target, WriteOptions};
 use raftsman_apimachinery::status::{Cause, Status};
 use raftsman_apimachinery::value::At;
-use raftsman_registry::kind::Subresource;
-use raftsman_registry::managed_fields::{self, ApplyOptions, Conflict, Operation};
+use raftsman_resources::kind::Subresource;
+use raftsman_resources::managed_fields::{self, ApplyOptions, Conflict, Operation};
 use serde_json::{Value, json};
 
 /// The same as upstream's.

@@ -17,8 +17,8 @@ use crate::webhook_client::PlanError;
 use raftsman_apimachinery::patch;
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::{MAX_DEPTH, depth_within};
-use raftsman_registry::kind::{Schema, Subresource};
-use raftsman_registry::registry;
+use raftsman_resources::kind::{Schema, Subresource};
+use raftsman_resources::registry;
 use serde_json::Value;
 
 /// The type of a patch, given by its content type.

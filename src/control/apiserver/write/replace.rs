@@ -14,7 +14,7 @@ use super::update::plan_update;
 use crate::webhook_client::PlanError;
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At;
-use raftsman_registry::kind::Subresource;
+use raftsman_resources::kind::Subresource;
 use serde_json::Value;
 
 pub(super) struct Replace<'a> {

@@ -3,8 +3,8 @@
 use super::{Target, decode, encode, managers};
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::{At, set};
-use raftsman_registry::kind::{RequestTime, Subresource};
-use raftsman_registry::registry;
+use raftsman_resources::kind::{RequestTime, Subresource};
+use raftsman_resources::registry;
 use raftsman_state::{Compare, Object, Op};
 use serde_json::Value;
 

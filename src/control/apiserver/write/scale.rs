@@ -7,8 +7,8 @@ use raftsman_apimachinery::schema::{self, Shape};
 use raftsman_apimachinery::selector::Selector;
 use raftsman_apimachinery::status::{Cause, Status};
 use raftsman_apimachinery::value::{At, copy, remove, set};
-use raftsman_registry::kind::Strategy;
-use raftsman_registry::registry;
+use raftsman_resources::kind::Strategy;
+use raftsman_resources::registry;
 use serde_json::{Value, json};
 
 /// Stands for absent replicas while a patch is applied, so that the patch can replace or remove them.

@@ -4,9 +4,9 @@ use super::Target;
 use super::decode::stored_json;
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At;
-use raftsman_registry::crd::served_kinds;
-use raftsman_registry::kind::Strategy;
-use raftsman_registry::registry::Kinds;
+use raftsman_resources::crd::served_kinds;
+use raftsman_resources::kind::Strategy;
+use raftsman_resources::registry::Kinds;
 use raftsman_state::{Key, Object, View};
 use serde_json::json;
 use std::sync::Arc;
@@ -59,7 +59,7 @@ mod tests {
     use super::*;
     use crate::write::fixture::{fixture, value};
     use crate::write::{DeleteOptions, PatchKind, WriteOptions};
-    use raftsman_registry::kind::Subresource;
+    use raftsman_resources::kind::Subresource;
     use raftsman_state::Resource;
 
     #[tokio::test]

@@ -1,8 +1,8 @@
 //! The target of a request: kind, namespace, name and subresource.
 
 use raftsman_apimachinery::status::Status;
-use raftsman_registry::kind::{KindInfo, Strategy, Subresource};
-use raftsman_registry::registry::{self, Kinds};
+use raftsman_resources::kind::{KindInfo, Strategy, Subresource};
+use raftsman_resources::registry::{self, Kinds};
 use raftsman_state::{Key, Object, Resource, View};
 use std::fmt;
 use std::sync::Arc;

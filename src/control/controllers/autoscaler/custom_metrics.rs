@@ -14,7 +14,7 @@ use k8s_openapi::api::autoscaling::v2::{
 };
 use k8s_openapi::apimachinery::pkg::api::resource;
 use raftsman_apimachinery::quantity::Quantity;
-use raftsman_controller::pods;
+use raftsman_reconciler::pods;
 use std::collections::HashMap;
 use std::time::Duration;
 

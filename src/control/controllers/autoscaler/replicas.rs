@@ -9,7 +9,7 @@ use super::error::ReplicaError;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_apimachinery::quantity::Quantity;
-use raftsman_controller::pods;
+use raftsman_reconciler::pods;
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -7,7 +7,7 @@ use super::target::{self, ScaleTarget};
 use crate::selector_index::NamespaceSelectors;
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
 use parking_lot::Mutex;
-use raftsman_controller::objects::{self, AUTOSCALERS};
+use raftsman_reconciler::objects::{self, AUTOSCALERS};
 use raftsman_state::{Key, Object, View};
 use std::collections::{BTreeSet, HashMap};
 

@@ -3,7 +3,7 @@
 use crate::label_index::LabelIndex;
 use jiff::Timestamp;
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
-use raftsman_controller::objects::{self, AUTOSCALERS, PODS};
+use raftsman_reconciler::objects::{self, AUTOSCALERS, PODS};
 use raftsman_state::{Object, View};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, PoisonError, RwLock};

@@ -4,7 +4,7 @@ use super::schedule::Due;
 use super::{SCHEDULED_TIMESTAMP_ANNOTATION, SyncContext};
 use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::Job;
-use raftsman_controller::objects::JOBS;
+use raftsman_reconciler::objects::JOBS;
 use raftsman_state::Key;
 use serde_json::Value;
 

@@ -2,9 +2,9 @@
 
 use super::{OwnedJob, SyncContext};
 use crate::job::finished_condition;
-use raftsman_controller::Action;
-use raftsman_controller::plan::BURST;
-use raftsman_controller::subject::Subject;
+use raftsman_reconciler::Action;
+use raftsman_reconciler::plan::BURST;
+use raftsman_reconciler::subject::Subject;
 
 /// Deletes a Job and its pods.
 pub(super) fn delete_actions(cron: &Subject, owned: &OwnedJob) -> Vec<Action> {

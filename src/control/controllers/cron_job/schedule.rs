@@ -12,7 +12,7 @@ use jiff::{SignedDuration, Timestamp};
 use raftsman_api::cron::{self, Schedule};
 use raftsman_apimachinery::time::format_seconds;
 use raftsman_apimachinery::value::{At, set};
-use raftsman_controller::Action;
+use raftsman_reconciler::Action;
 use serde_json::{Value, json};
 use std::time::Duration;
 

@@ -1,9 +1,9 @@
 use super::CronJobController;
 use crate::job_ttl::JobTtl;
 use raftsman_apimachinery::value::{At, set};
-use raftsman_controller::objects::{CRON_JOBS, EVENTS, JOBS};
-use raftsman_controller::testing::Cluster;
-use raftsman_controller::{Controller, Plan};
+use raftsman_reconciler::objects::{CRON_JOBS, EVENTS, JOBS};
+use raftsman_reconciler::testing::Cluster;
+use raftsman_reconciler::{Controller, Plan};
 use raftsman_state::Key;
 use serde_json::{Value, json};
 use std::time::Duration;

@@ -3,8 +3,8 @@
 use super::{SyncContext, fit, node_pods};
 use k8s_openapi::api::core::v1::{NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, Pod};
 use raftsman_api::workloads::{POD_TEMPLATE_GENERATION, REVISION_HASH};
-use raftsman_controller::pod_summary::SummarizedPod;
-use raftsman_controller::{Action, objects, pods};
+use raftsman_reconciler::pod_summary::SummarizedPod;
+use raftsman_reconciler::{Action, objects, pods};
 use raftsman_state::Object;
 use std::time::Duration;
 

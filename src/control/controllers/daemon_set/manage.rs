@@ -2,8 +2,8 @@
 
 use super::node_pods::{self, NodeState, NodeStates};
 use super::{SyncContext, create, update};
-use raftsman_controller::pod_summary::{Phase, SummarizedPod};
-use raftsman_controller::{Action, pods};
+use raftsman_reconciler::pod_summary::{Phase, SummarizedPod};
+use raftsman_reconciler::{Action, pods};
 
 /// Creates and deletes pods on all nodes. Returns true if it planned anything; a rolling update must then wait.
 pub(super) fn manage(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>) -> bool {

@@ -16,9 +16,9 @@ use fit::NodeMatcher;
 use k8s_openapi::api::apps::v1::{DaemonSet, DaemonSetSpec};
 use raftsman_api::workloads::{REVISION_HASH, TEMPLATE_GENERATION};
 use raftsman_apimachinery::selector::Selector;
-use raftsman_controller::objects::{self, CONTROLLER_REVISIONS, DAEMON_SETS, NODES, PODS};
-use raftsman_controller::subject::Subject;
-use raftsman_controller::{Controller, Now, Plan, TypeMeta, WorkKey, ownership, selector};
+use raftsman_reconciler::objects::{self, CONTROLLER_REVISIONS, DAEMON_SETS, NODES, PODS};
+use raftsman_reconciler::subject::Subject;
+use raftsman_reconciler::{Controller, Now, Plan, TypeMeta, WorkKey, ownership, selector};
 use raftsman_state::{Change, Object, Resource, View};
 use std::sync::Arc;
 

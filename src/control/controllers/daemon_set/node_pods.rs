@@ -3,9 +3,9 @@
 use super::SyncContext;
 use super::fit::{Fit, NodeMatcher};
 use raftsman_api::workloads::{POD_TEMPLATE_GENERATION, REVISION_HASH};
-use raftsman_controller::objects::NODES;
-use raftsman_controller::pod_summary::SummarizedPod;
-use raftsman_controller::{PodSummary, pods};
+use raftsman_reconciler::objects::NODES;
+use raftsman_reconciler::pod_summary::SummarizedPod;
+use raftsman_reconciler::{PodSummary, pods};
 use raftsman_state::Object;
 use std::collections::BTreeMap;
 use std::time::Duration;

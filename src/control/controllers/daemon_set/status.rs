@@ -4,7 +4,7 @@ use super::SyncContext;
 use super::node_pods::{self, NodeStates};
 use crate::pod_counts::saturating_i32;
 use k8s_openapi::api::apps::v1::DaemonSetStatus;
-use raftsman_controller::{Action, patch};
+use raftsman_reconciler::{Action, patch};
 use std::time::Duration;
 
 /// Updates the status, and requeues for when the next pod becomes available.

@@ -1,9 +1,9 @@
 use super::DaemonSetController;
 use k8s_openapi::api::core::v1::Node;
 use raftsman_apimachinery::value::{At, set};
-use raftsman_controller::Controller;
-use raftsman_controller::objects::{CONTROLLER_REVISIONS, DAEMON_SETS, EVENTS, NODES, PODS};
-use raftsman_controller::testing::{Cluster, was_decoded};
+use raftsman_reconciler::Controller;
+use raftsman_reconciler::objects::{CONTROLLER_REVISIONS, DAEMON_SETS, EVENTS, NODES, PODS};
+use raftsman_reconciler::testing::{Cluster, was_decoded};
 use raftsman_state::Key;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

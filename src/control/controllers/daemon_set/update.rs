@@ -7,9 +7,9 @@ use super::{SyncContext, create};
 use crate::int_or_percent::{Rounding, scaled_value};
 use k8s_openapi::api::apps::v1::RollingUpdateDaemonSet;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-use raftsman_controller::plan::BURST;
-use raftsman_controller::pod_summary::SummarizedPod;
-use raftsman_controller::pods;
+use raftsman_reconciler::plan::BURST;
+use raftsman_reconciler::pod_summary::SummarizedPod;
+use raftsman_reconciler::pods;
 
 fn rolling<'a>(ctx: &SyncContext<'a>) -> Option<&'a RollingUpdateDaemonSet> {
     let strategy = ctx.spec.update_strategy.as_ref()?;

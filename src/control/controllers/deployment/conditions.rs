@@ -4,7 +4,7 @@ use super::SyncContext;
 use k8s_openapi::api::apps::v1::{DeploymentCondition, DeploymentStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use raftsman_apimachinery::conditions;
-use raftsman_controller::{Action, patch};
+use raftsman_reconciler::{Action, patch};
 
 pub(super) const PROGRESSING: &str = "Progressing";
 pub(super) const TIMED_OUT: &str = "ProgressDeadlineExceeded";

@@ -4,7 +4,7 @@
 
 use super::replica_sets::OwnedReplicaSet;
 use super::{OwnedReplicaSets, SyncContext, limits, replica_sets, revisions, status};
-use raftsman_controller::Action;
+use raftsman_reconciler::Action;
 
 pub(super) fn rolling_update(ctx: &mut SyncContext<'_>, all: &mut OwnedReplicaSets) {
     if !revisions::sync_or_create(ctx, all) {

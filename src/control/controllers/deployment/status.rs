@@ -7,8 +7,8 @@ use super::{OwnedReplicaSets, SyncContext, limits};
 use crate::pod_counts::saturating_i32;
 use k8s_openapi::api::apps::v1::{DeploymentCondition, DeploymentStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use raftsman_controller::{Action, patch};
-use raftsman_registry::kind::Subresource;
+use raftsman_reconciler::{Action, patch};
+use raftsman_resources::kind::Subresource;
 use std::time::Duration;
 
 const AVAILABLE: &str = "Available";

@@ -2,7 +2,7 @@ use super::*;
 use crate::replicas::ReplicasController;
 use proptest::prelude::*;
 use raftsman_apimachinery::value::{At, set};
-use raftsman_controller::testing::Cluster;
+use raftsman_reconciler::testing::Cluster;
 use raftsman_state::Key;
 use serde_json::{Value, json};
 
@@ -392,7 +392,7 @@ proptest! {
 
             let ready = |fixture: &Fixture| {
                 let pods = fixture.cluster.view();
-                let pods = pods.list(&PODS, None).filter(|pod| raftsman_controller::pods::is_ready(&pod.typed(raftsman_decode::decoded::<k8s_openapi::api::core::v1::Pod>).unwrap())).count();
+                let pods = pods.list(&PODS, None).filter(|pod| raftsman_reconciler::pods::is_ready(&pod.typed(raftsman_decode::decoded::<k8s_openapi::api::core::v1::Pod>).unwrap())).count();
                 i64::try_from(pods).unwrap()
             };
             let before = ready(&fixture);

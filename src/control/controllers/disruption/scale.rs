@@ -1,8 +1,8 @@
 //! The desired replicas of the controllers of a budget's pods.
 
 use crate::scale::{ScalableKind, ScaleError};
-use raftsman_controller::objects::{DEPLOYMENTS, REPLICA_SETS};
-use raftsman_controller::ownership::controller_of;
+use raftsman_reconciler::objects::{DEPLOYMENTS, REPLICA_SETS};
+use raftsman_reconciler::ownership::controller_of;
 use raftsman_state::{Object, Resource, View};
 use std::collections::BTreeMap;
 use std::sync::Arc;

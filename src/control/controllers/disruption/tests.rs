@@ -2,9 +2,9 @@ use super::DisruptionController;
 use crate::replicas::ReplicasController;
 use proptest::prelude::*;
 use raftsman_apimachinery::value::{At, set};
-use raftsman_controller::objects::{DEPLOYMENTS, PODS, REPLICA_SETS};
-use raftsman_controller::testing::Cluster;
-use raftsman_controller::{Action, Controller, pods};
+use raftsman_reconciler::objects::{DEPLOYMENTS, PODS, REPLICA_SETS};
+use raftsman_reconciler::testing::Cluster;
+use raftsman_reconciler::{Action, Controller, pods};
 use raftsman_state::Key;
 use serde_json::{Value, json};
 
@@ -169,7 +169,7 @@ fn a_replica_set_of_an_operator_is_counted_by_its_own_scale() {
     }));
     for name in ["web-a", "web-b"] {
         let owners = owner("App", "web", &json!(&*operator.meta.uid));
-        let key = Key::new(&raftsman_controller::objects::REPLICA_SETS, "x", name);
+        let key = Key::new(&raftsman_reconciler::objects::REPLICA_SETS, "x", name);
         fixture.cluster.edit(&key, |replica_set| set(replica_set, "metadata.ownerReferences", owners));
     }
     fixture.cluster.settle(&[&DisruptionController::default()]);

@@ -3,7 +3,7 @@
 use super::member::Member;
 use super::{is_headless, publishes_not_ready};
 use k8s_openapi::api::core::v1::Service;
-use raftsman_controller::{Now, PodSummary};
+use raftsman_reconciler::{Now, PodSummary};
 use raftsman_state::Object;
 use std::collections::HashMap;
 use std::sync::Arc;

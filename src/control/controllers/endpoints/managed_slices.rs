@@ -2,8 +2,8 @@
 //! Endpoints object).
 
 use k8s_openapi::api::discovery::v1::{EndpointPort, EndpointSlice};
-use raftsman_controller::objects::{self, ENDPOINT_SLICES};
-use raftsman_controller::{Action, Now, TypeMeta, WorkKey, patch};
+use raftsman_reconciler::objects::{self, ENDPOINT_SLICES};
+use raftsman_reconciler::{Action, Now, TypeMeta, WorkKey, patch};
 use raftsman_state::Key;
 use raftsman_state::{Object, Resource, View};
 use serde_json::json;

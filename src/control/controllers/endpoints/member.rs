@@ -2,8 +2,8 @@
 
 use k8s_openapi::api::core::v1::{ObjectReference, Service, ServicePort};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-use raftsman_controller::pod_summary::{DnsName, PodNetwork};
-use raftsman_controller::{PodSummary, pods};
+use raftsman_reconciler::pod_summary::{DnsName, PodNetwork};
+use raftsman_reconciler::{PodSummary, pods};
 use raftsman_state::{Key, Object};
 
 /// The endpoint-relevant fields of a pod that has an IP and has not terminated.

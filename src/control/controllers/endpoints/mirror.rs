@@ -8,8 +8,8 @@ use super::managed_slices::{self, GroupKey, MANAGED_BY, Port, SERVICE_NAME};
 use super::member::family;
 use k8s_openapi::api::core::v1::{self, EndpointAddress, EndpointSubset, Service};
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointConditions, EndpointSlice};
-use raftsman_controller::objects::{self, ENDPOINT_SLICES, ENDPOINTS, SERVICES};
-use raftsman_controller::{Controller, Now, Plan, TypeMeta, WorkKey};
+use raftsman_reconciler::objects::{self, ENDPOINT_SLICES, ENDPOINTS, SERVICES};
+use raftsman_reconciler::{Controller, Now, Plan, TypeMeta, WorkKey};
 use raftsman_state::Key;
 use raftsman_state::{Change, Object, View};
 use std::collections::BTreeMap;
@@ -165,7 +165,7 @@ mod tests {
     use super::*;
     use crate::endpoints::controllers;
     use raftsman_apimachinery::value::At;
-    use raftsman_controller::testing::Cluster;
+    use raftsman_reconciler::testing::Cluster;
     use serde_json::{Value, json};
 
     fn service(selector: Value) -> Value {

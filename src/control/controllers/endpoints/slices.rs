@@ -14,8 +14,8 @@ use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::{
     Endpoint, EndpointConditions, EndpointHints, EndpointPort, EndpointSlice, ForNode, ForZone,
 };
-use raftsman_controller::objects::{self, ENDPOINT_SLICES, NODES, POD_NODE, SERVICES};
-use raftsman_controller::{Action, Controller, Now, Plan, PodSummary, TypeMeta, WorkKey};
+use raftsman_reconciler::objects::{self, ENDPOINT_SLICES, NODES, POD_NODE, SERVICES};
+use raftsman_reconciler::{Action, Controller, Now, Plan, PodSummary, TypeMeta, WorkKey};
 use raftsman_state::Key;
 use raftsman_state::{Change, Object, Resource, View};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};

@@ -1,7 +1,7 @@
 use super::*;
 use raftsman_apimachinery::value::{At, set};
-use raftsman_controller::objects::{ENDPOINT_SLICES, ENDPOINTS};
-use raftsman_controller::testing::Cluster;
+use raftsman_reconciler::objects::{ENDPOINT_SLICES, ENDPOINTS};
+use raftsman_reconciler::testing::Cluster;
 use serde_json::{Value, json};
 
 fn service(change: impl FnOnce(&mut Value)) -> Value {
@@ -214,7 +214,7 @@ fn deleting_a_service_deletes_only_managed_endpoints() {
     settle(&mut cluster);
 
     cluster.remove(&key);
-    cluster.remove(&Key::new(&raftsman_controller::objects::SERVICES, "x", "by-hand"));
+    cluster.remove(&Key::new(&raftsman_reconciler::objects::SERVICES, "x", "by-hand"));
     settle(&mut cluster);
     assert_eq!(cluster.names(&ENDPOINTS), ["by-hand"]);
     assert!(slices(&cluster).is_empty());
@@ -222,7 +222,7 @@ fn deleting_a_service_deletes_only_managed_endpoints() {
 
 #[test]
 fn a_pod_without_an_ip_queues_no_service() {
-    use raftsman_controller::Controller;
+    use raftsman_reconciler::Controller;
     let mut cluster = Cluster::default();
     cluster.put(service(|_| {}));
 
@@ -242,7 +242,7 @@ fn a_pod_without_an_ip_queues_no_service() {
 
 #[test]
 fn only_additions_during_a_scale_up_are_batched() {
-    use raftsman_controller::Controller;
+    use raftsman_reconciler::Controller;
     use std::time::Duration;
     let mut cluster = Cluster::default();
     cluster.put(node("n1", "a", "2"));
@@ -271,7 +271,7 @@ fn only_additions_during_a_scale_up_are_batched() {
 
 /// Whether the slice controller defers a change of the second of three pods: one ready, that one, and one without an IP.
 fn is_deferred(service: Value, before: Value, after: Value) -> bool {
-    use raftsman_controller::Controller;
+    use raftsman_reconciler::Controller;
     let mut cluster = Cluster::default();
     cluster.put(node("n1", "a", "2"));
     let key = cluster.put(service).key.clone();
@@ -314,7 +314,7 @@ fn only_relevant_pod_changes_queue_the_service() {
         let last = view.changes_after(&PODS, 0).unwrap().last().unwrap().clone();
         controller.affected_keys(&last, &view)
     };
-    use raftsman_controller::Controller;
+    use raftsman_reconciler::Controller;
 
     assert_eq!(affected(&cluster), std::slice::from_ref(&key));
 
@@ -330,7 +330,7 @@ fn only_relevant_pod_changes_queue_the_service() {
 
 #[test]
 fn pods_of_a_deleted_node_leave_the_slices_until_it_registers_again() {
-    use raftsman_controller::Controller;
+    use raftsman_reconciler::Controller;
     let mut cluster = Cluster::default();
     let node_key = cluster.put(node("n1", "a", "2")).key.clone();
     let service_key = cluster.put(service(|_| {})).key.clone();

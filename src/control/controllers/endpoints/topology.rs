@@ -9,8 +9,8 @@ use super::slices::identity;
 use k8s_openapi::api::core::v1::{Node, Service};
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointHints, ForZone};
 use raftsman_apimachinery::quantity::Quantity;
-use raftsman_controller::objects::{self, NODES};
-use raftsman_controller::{Action, TypeMeta};
+use raftsman_reconciler::objects::{self, NODES};
+use raftsman_reconciler::{Action, TypeMeta};
 use raftsman_state::{Change, Object, View};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 

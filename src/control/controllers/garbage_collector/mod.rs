@@ -7,9 +7,9 @@ mod owners;
 use owners::{OwnerState, classify, has_only_live_owners, invalid_owner_event, is_deleting_dependents, is_namespaced};
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::{At, set};
-use raftsman_controller::ownership::dependents;
-use raftsman_controller::plan::BURST;
-use raftsman_controller::{Action, Controller, Now, Plan, Propagation, WorkKey};
+use raftsman_reconciler::ownership::dependents;
+use raftsman_reconciler::plan::BURST;
+use raftsman_reconciler::{Action, Controller, Now, Plan, Propagation, WorkKey};
 use raftsman_state::{Change, Object, View};
 use serde_json::{Value, json};
 

@@ -4,7 +4,7 @@ use super::job_pods::{COMPLETION_INDEX, JobPod};
 use super::{SyncContext, TRACKING_FINALIZER, failure_policy};
 use k8s_openapi::api::core::v1::{Container, EnvVar, EnvVarSource, ObjectFieldSelector, Pod};
 use raftsman_apimachinery::names;
-use raftsman_controller::pods;
+use raftsman_reconciler::pods;
 
 const FAILURE_COUNT_ANNOTATION: &str = "batch.kubernetes.io/job-index-failure-count";
 const IGNORED_FAILURE_COUNT_ANNOTATION: &str = "batch.kubernetes.io/job-index-ignored-failure-count";

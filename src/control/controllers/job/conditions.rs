@@ -4,7 +4,7 @@
 use super::{PodResults, SyncContext, failure_policy, seconds, success_policy};
 use k8s_openapi::api::batch::v1::{JobCondition, JobStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use raftsman_controller::Now;
+use raftsman_reconciler::Now;
 
 fn new_condition(kind: &str, value: &str, reason: &str, message: &str, now: &Now) -> JobCondition {
     JobCondition {

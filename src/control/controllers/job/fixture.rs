@@ -4,9 +4,9 @@
 use super::{JobController, job_pods};
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_apimachinery::value::{At, set};
-use raftsman_controller::objects::{self, PODS};
-use raftsman_controller::pods;
-use raftsman_controller::testing::Cluster;
+use raftsman_reconciler::objects::{self, PODS};
+use raftsman_reconciler::pods;
+use raftsman_reconciler::testing::Cluster;
 use raftsman_state::Key;
 use serde_json::{Value, json};
 

@@ -4,9 +4,9 @@ use super::job_pods::JobPod;
 use super::{PodResults, SyncContext, backoff, build, tracking};
 use k8s_openapi::api::batch::v1::JobCondition;
 use raftsman_api::indexes::IndexSet;
-use raftsman_controller::plan::BURST;
-use raftsman_controller::pod_summary::Phase;
-use raftsman_controller::{Action, pods};
+use raftsman_reconciler::plan::BURST;
+use raftsman_reconciler::pod_summary::Phase;
+use raftsman_reconciler::{Action, pods};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 

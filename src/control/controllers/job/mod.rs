@@ -24,15 +24,15 @@ use k8s_openapi::api::batch::v1::{Job, JobCondition, JobSpec, JobStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use raftsman_api::indexes::IndexSet;
 use raftsman_apimachinery::selector::Selector;
-use raftsman_controller::objects::{self, JOBS, POD_ORPHAN, PODS};
-use raftsman_controller::plan::BURST;
-use raftsman_controller::subject::Subject;
-use raftsman_controller::{Action, Controller, Now, Plan, PodSummary, TypeMeta, WorkKey, ownership, patch, selector};
+use raftsman_reconciler::objects::{self, JOBS, POD_ORPHAN, PODS};
+use raftsman_reconciler::plan::BURST;
+use raftsman_reconciler::subject::Subject;
+use raftsman_reconciler::{Action, Controller, Now, Plan, PodSummary, TypeMeta, WorkKey, ownership, patch, selector};
 use raftsman_state::{Change, Object, Resource, View};
 use std::sync::Arc;
 use std::time::Duration;
 
-pub(crate) use raftsman_controller::pod_summary::JOB_TRACKING_FINALIZER as TRACKING_FINALIZER;
+pub(crate) use raftsman_reconciler::pod_summary::JOB_TRACKING_FINALIZER as TRACKING_FINALIZER;
 
 /// The value of `spec.managedBy` that selects this controller.
 const CONTROLLER_NAME: &str = "kubernetes.io/job-controller";

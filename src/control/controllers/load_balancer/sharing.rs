@@ -7,7 +7,7 @@ use super::error::{AllocationError, SharingConflict};
 use super::{managed_service, status_ips};
 use k8s_openapi::api::core::v1::Service;
 use raftsman_api::load_balancer::{Reservation, sharing_key};
-use raftsman_controller::objects::{self, SERVICES};
+use raftsman_reconciler::objects::{self, SERVICES};
 use raftsman_state::Key;
 use raftsman_state::View;
 use serde_json::{Value, json};

@@ -1,5 +1,5 @@
 use super::*;
-use raftsman_controller::testing::Cluster;
+use raftsman_reconciler::testing::Cluster;
 use raftsman_state::{Body, Key, Meta, Op, Txn};
 
 fn controller(pools: &str) -> LoadBalancerController {

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, NodeCondition};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use raftsman_controller::{Action, Now, TypeMeta, objects};
+use raftsman_reconciler::{Action, Now, TypeMeta, objects};
 use raftsman_state::Object;
 use serde_json::json;
 

@@ -1,8 +1,8 @@
 use super::*;
 use crate::HeartbeatTable;
 use raftsman_apimachinery::value::{At, set};
-use raftsman_controller::objects::{EVENTS, PODS};
-use raftsman_controller::testing::{Cluster, was_decoded};
+use raftsman_reconciler::objects::{EVENTS, PODS};
+use raftsman_reconciler::testing::{Cluster, was_decoded};
 use raftsman_state::Key;
 use serde_json::Value;
 

@@ -1,6 +1,6 @@
 //! The Events that tell why a pod on a lost node was released, or why it stays.
 
-use raftsman_controller::{Action, TypeMeta, objects};
+use raftsman_reconciler::{Action, TypeMeta, objects};
 use raftsman_state::Object;
 use std::time::Duration;
 

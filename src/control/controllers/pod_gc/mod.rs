@@ -17,9 +17,9 @@ use crate::fencing::{
 use k8s_openapi::api::core::v1::{Node, Pod};
 use raftsman_api::fencing::{Mobility, has_identity, unrevocable_volume};
 use raftsman_config::FencingMode;
-use raftsman_controller::objects::{self, NODES, POD_NODE, PODS};
-use raftsman_controller::plan::BURST;
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, pods};
+use raftsman_reconciler::objects::{self, NODES, POD_NODE, PODS};
+use raftsman_reconciler::plan::BURST;
+use raftsman_reconciler::{Action, Controller, Now, Plan, WorkKey, pods};
 use raftsman_state::Key;
 use raftsman_state::{Change, Object, Resource, View};
 use serde_json::json;

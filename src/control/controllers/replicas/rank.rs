@@ -4,10 +4,10 @@
 
 use super::Owner;
 use jiff::Timestamp;
-use raftsman_controller::objects::PODS;
-use raftsman_controller::ownership::dependents;
-use raftsman_controller::pod_summary::{Phase, SummarizedPod};
-use raftsman_controller::{Now, pods};
+use raftsman_reconciler::objects::PODS;
+use raftsman_reconciler::ownership::dependents;
+use raftsman_reconciler::pod_summary::{Phase, SummarizedPod};
+use raftsman_reconciler::{Now, pods};
 use raftsman_state::View;
 use std::cmp::Reverse;
 use std::collections::HashMap;

@@ -10,8 +10,8 @@ mod tests;
 
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_api::devices::{POD_CLAIM_INDEX, POD_TEMPLATE_INDEX};
-use raftsman_controller::objects::{self, DEVICE_CLAIMS, DEVICE_TEMPLATES, PODS};
-use raftsman_controller::{Controller, Now, Plan, WorkKey, pods};
+use raftsman_reconciler::objects::{self, DEVICE_CLAIMS, DEVICE_TEMPLATES, PODS};
+use raftsman_reconciler::{Controller, Now, Plan, WorkKey, pods};
 use raftsman_state::Key;
 use raftsman_state::{Change, Object, Resource, View};
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 use super::*;
 use raftsman_api::devices::FINALIZER;
 use raftsman_apimachinery::value::{At, set};
-use raftsman_controller::testing::Cluster;
+use raftsman_reconciler::testing::Cluster;
 use serde_json::{Value, json};
 
 fn pod(cluster: &mut Cluster, name: &str, node: Option<&str>, claim: Value) -> Arc<Object> {

@@ -4,7 +4,7 @@
 use super::usage::QuotaUsage;
 use jiff::Timestamp;
 use raftsman_api::pod::Resources;
-use raftsman_registry::quota::{Evaluator, Rules};
+use raftsman_resources::quota::{Evaluator, Rules};
 use raftsman_state::{Key, View};
 use std::collections::HashMap;
 use std::sync::Arc;

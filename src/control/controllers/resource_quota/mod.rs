@@ -11,9 +11,9 @@ mod usage;
 use cache::UsageCache;
 use k8s_openapi::api::core::v1::{ResourceQuota, ResourceQuotaStatus};
 use parking_lot::Mutex;
-use raftsman_controller::objects::{self, QUOTAS};
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, patch};
-use raftsman_registry::quota::{self, Evaluator, Rules};
+use raftsman_reconciler::objects::{self, QUOTAS};
+use raftsman_reconciler::{Action, Controller, Now, Plan, WorkKey, patch};
+use raftsman_resources::quota::{self, Evaluator, Rules};
 use raftsman_state::{Change, View};
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 use super::ResourceQuotaController;
 use raftsman_apimachinery::value::{At, set};
-use raftsman_controller::Controller;
-use raftsman_controller::testing::Cluster;
+use raftsman_reconciler::Controller;
+use raftsman_reconciler::testing::Cluster;
 use raftsman_state::Key;
 use serde_json::{Value, json};
 

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use raftsman_api::pod::Resources;
-use raftsman_registry::quota::{self, Evaluator, Rules};
+use raftsman_resources::quota::{self, Evaluator, Rules};
 use raftsman_state::{Change, Key, Object, View};
 use serde_json::Value;
 use std::collections::BTreeMap;

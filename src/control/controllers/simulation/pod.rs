@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_api::simulation::RUN_DURATION_ANNOTATION;
 use raftsman_apimachinery::{duration, time};
-use raftsman_controller::{Action, Now, Plan, objects, pods};
+use raftsman_reconciler::{Action, Now, Plan, objects, pods};
 use raftsman_state::Object;
 use serde::Deserialize;
 use serde::de::IgnoredAny;

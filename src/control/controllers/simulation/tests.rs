@@ -2,7 +2,7 @@ use super::*;
 use crate::HeartbeatTable;
 use raftsman_api::simulation::{self, RUN_DURATION_ANNOTATION};
 use raftsman_apimachinery::value::{At, set};
-use raftsman_controller::testing::Cluster;
+use raftsman_reconciler::testing::Cluster;
 use serde_json::Value;
 
 fn simulation() -> (SimulationController, Arc<HeartbeatTable>) {

@@ -6,8 +6,8 @@
 use super::{SyncContext, identity};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
-use raftsman_controller::objects::{self, CLAIMS};
-use raftsman_controller::{Action, ownership};
+use raftsman_reconciler::objects::{self, CLAIMS};
+use raftsman_reconciler::{Action, ownership};
 use raftsman_state::Key;
 use raftsman_state::Object;
 use std::sync::Arc;

@@ -7,9 +7,9 @@ use super::revisions::{self, Revisions};
 use super::{SyncContext, claims, identity};
 use crate::int_or_percent::{Rounding, scaled_value};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-use raftsman_controller::plan::BURST;
-use raftsman_controller::pod_summary::Phase;
-use raftsman_controller::{Action, pods};
+use raftsman_reconciler::plan::BURST;
+use raftsman_reconciler::pod_summary::Phase;
+use raftsman_reconciler::{Action, pods};
 use std::time::Duration;
 
 /// Whether the plan may go on beyond this pod.

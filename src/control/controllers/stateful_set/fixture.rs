@@ -3,8 +3,8 @@
 
 use super::StatefulSetController;
 use raftsman_apimachinery::value::{At, set};
-use raftsman_controller::objects::PODS;
-use raftsman_controller::testing::Cluster;
+use raftsman_reconciler::objects::PODS;
+use raftsman_reconciler::testing::Cluster;
 use raftsman_state::Key;
 use serde_json::{Value, json};
 

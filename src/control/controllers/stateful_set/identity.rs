@@ -5,7 +5,7 @@
 use super::SyncContext;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, PersistentVolumeClaimVolumeSource, PodTemplateSpec, Volume};
 use raftsman_api::workloads::REVISION_HASH;
-use raftsman_controller::pods;
+use raftsman_reconciler::pods;
 use raftsman_state::Object;
 use serde_json::{Value, json};
 

@@ -3,8 +3,8 @@
 use super::{SyncContext, identity};
 use raftsman_api::workloads::REVISION_HASH;
 use raftsman_apimachinery::selector::Selector;
-use raftsman_controller::pod_summary::Phase;
-use raftsman_controller::{Action, PodSummary, ownership};
+use raftsman_reconciler::pod_summary::Phase;
+use raftsman_reconciler::{Action, PodSummary, ownership};
 use raftsman_state::Object;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -4,7 +4,7 @@ use super::SyncContext;
 use super::members::Member;
 use super::revisions::Revisions;
 use k8s_openapi::api::apps::v1::StatefulSetStatus;
-use raftsman_controller::{Action, patch};
+use raftsman_reconciler::{Action, patch};
 
 /// Updates the status. Once all pods are updated and ready, the update revision becomes the current one.
 pub(super) fn sync<'a>(ctx: &mut SyncContext<'_>, revisions: &Revisions, members: impl Iterator<Item = &'a Member>) {

@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use raftsman_api::fencing::{FailoverLookup, Mobility, Protection};
 use raftsman_apimachinery::value::At;
-use raftsman_controller::Now;
+use raftsman_reconciler::Now;
 use raftsman_state::{Key, Object, Resource, View};
 use serde_json::Value;
 

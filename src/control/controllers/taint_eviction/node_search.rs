@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use raftsman_api::node_affinity::matches_node;
 use raftsman_api::taints::tolerates;
 use raftsman_api::volumes::is_reachable_from;
-use raftsman_controller::objects::{self, NODES};
+use raftsman_reconciler::objects::{self, NODES};
 use raftsman_state::{Key, Object, View};
 use serde_json::json;
 use std::collections::{BTreeMap, HashMap};
@@ -105,7 +105,7 @@ fn accepts(node: &Node, spec: &PodSpec) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raftsman_controller::testing::Cluster;
+    use raftsman_reconciler::testing::Cluster;
     use std::cell::Cell;
 
     #[test]

@@ -1,7 +1,7 @@
 use super::*;
 use raftsman_apimachinery::value::set;
-use raftsman_controller::placement::FixedPlacement;
-use raftsman_controller::testing::Cluster;
+use raftsman_reconciler::placement::FixedPlacement;
+use raftsman_reconciler::testing::Cluster;
 use serde_json::Value;
 
 const NOT_READY: &str = "node.kubernetes.io/not-ready";

@@ -6,8 +6,8 @@
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, Pod, Taint};
 use raftsman_api::taints::WATCHED_ANNOTATION;
-use raftsman_controller::Now;
-use raftsman_controller::objects::NODES;
+use raftsman_reconciler::Now;
+use raftsman_reconciler::objects::NODES;
 use raftsman_state::View;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

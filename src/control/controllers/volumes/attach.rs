@@ -13,9 +13,9 @@ use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, 
 use k8s_openapi::api::storage::v1::{CSIDriver, VolumeAttachment};
 use raftsman_api::fencing::VolumeFencingReport;
 use raftsman_api::volumes::{LOCAL_PATH, POD_CLAIM_INDEX, VOLUME_ATTACHMENT_INDEX, VOLUME_NODE_INDEX};
-use raftsman_controller::objects::{self, ATTACHMENTS, CLAIMS, CSI_DRIVERS, NODES, POD_NODE, PODS, VOLUMES};
-use raftsman_controller::volume_matching as select;
-use raftsman_controller::{Action, Controller, Now, Plan, TypeMeta, WorkKey, pods};
+use raftsman_reconciler::objects::{self, ATTACHMENTS, CLAIMS, CSI_DRIVERS, NODES, POD_NODE, PODS, VOLUMES};
+use raftsman_reconciler::volume_matching as select;
+use raftsman_reconciler::{Action, Controller, Now, Plan, TypeMeta, WorkKey, pods};
 use raftsman_state::Key;
 use raftsman_state::{Change, Object, Resource, View};
 use serde_json::json;

@@ -5,8 +5,8 @@
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use raftsman_api::volumes::ATTRIBUTES_CLASS_PROTECTION;
 use raftsman_apimachinery::meta;
-use raftsman_controller::objects::{self, ATTRIBUTES_CLASSES, CLAIMS, VOLUMES};
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_reconciler::objects::{self, ATTRIBUTES_CLASSES, CLAIMS, VOLUMES};
+use raftsman_reconciler::{Action, Controller, Now, Plan, WorkKey};
 use raftsman_state::level::{CLUSTER, RELEASE_0_2, cluster_level};
 use raftsman_state::{Change, Object, Resource, View};
 use serde_json::{Value, json};
@@ -92,7 +92,7 @@ mod tests {
     use super::*;
     use crate::volumes::tests::{claim, volume};
     use raftsman_apimachinery::value::set;
-    use raftsman_controller::testing::Cluster;
+    use raftsman_reconciler::testing::Cluster;
     use raftsman_state::{Key, level};
 
     fn cluster_with_class() -> (Cluster, Key) {

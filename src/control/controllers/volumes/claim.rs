@@ -12,9 +12,9 @@ use raftsman_api::volumes::{
     BETA_CLASS_ANNOTATION, BETA_PROVISIONER, BIND_COMPLETED, BOUND_BY_CONTROLLER, CLAIM_PROTECTION, LOCAL_PATH,
     POD_CLAIM_INDEX, PROVISIONER, SELECTED_NODE,
 };
-use raftsman_controller::objects::{self, NAMESPACES, NODES, VOLUMES};
-use raftsman_controller::volume_matching as select;
-use raftsman_controller::{Action, Now, Plan, TypeMeta, patch, pods};
+use raftsman_reconciler::objects::{self, NAMESPACES, NODES, VOLUMES};
+use raftsman_reconciler::volume_matching as select;
+use raftsman_reconciler::{Action, Now, Plan, TypeMeta, patch, pods};
 use raftsman_state::Key;
 use raftsman_state::{Object, View};
 use serde_json::{Value, json};

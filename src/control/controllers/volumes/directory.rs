@@ -3,7 +3,7 @@
 
 use k8s_openapi::api::core::v1::{Node, PersistentVolume};
 use raftsman_api::volumes::{DELETES_ON_ORDER, DeleteOrder, directory_name, directory_node};
-use raftsman_controller::objects::{self, NODES};
+use raftsman_reconciler::objects::{self, NODES};
 use raftsman_state::Key;
 use raftsman_state::View;
 

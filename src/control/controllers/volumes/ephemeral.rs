@@ -4,8 +4,8 @@
 
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use raftsman_api::volumes::POD_CLAIM_INDEX;
-use raftsman_controller::objects::{self, CLAIMS, PODS};
-use raftsman_controller::{Action, Controller, Now, Plan, TypeMeta, WorkKey, pods};
+use raftsman_reconciler::objects::{self, CLAIMS, PODS};
+use raftsman_reconciler::{Action, Controller, Now, Plan, TypeMeta, WorkKey, pods};
 use raftsman_state::Key;
 use raftsman_state::{Change, Object, Resource, View};
 

@@ -6,8 +6,8 @@ use crate::fencing::{self, ReleaseDecision};
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::api::storage::v1::{CSIDriver, VolumeAttachment};
 use raftsman_api::fencing::{VOLUME_FENCING_ANNOTATION, VolumeFencingReport, fences_volumes};
-use raftsman_controller::Now;
-use raftsman_controller::objects::{self, CSI_DRIVERS, NODES};
+use raftsman_reconciler::Now;
+use raftsman_reconciler::objects::{self, CSI_DRIVERS, NODES};
 use raftsman_state::{Key, View};
 use std::time::Duration;
 

@@ -28,9 +28,9 @@ use k8s_openapi::api::storage::v1::StorageClass;
 use raftsman_api::volumes::{
     CLAIM_CLASS_INDEX, DEFAULT_CLASS_ANNOTATIONS, POD_CLAIM_INDEX, VOLUME_CLAIM_INDEX, VOLUME_NODE_INDEX, is_owned_by,
 };
-use raftsman_controller::objects::{self, CLAIMS, NODES, PODS, STORAGE_CLASSES, VOLUMES};
-use raftsman_controller::volume_matching::annotated_class;
-use raftsman_controller::{Controller, Now, Plan, WorkKey};
+use raftsman_reconciler::objects::{self, CLAIMS, NODES, PODS, STORAGE_CLASSES, VOLUMES};
+use raftsman_reconciler::volume_matching::annotated_class;
+use raftsman_reconciler::{Controller, Now, Plan, WorkKey};
 use raftsman_state::Key;
 use raftsman_state::{Change, Object, Resource, View};
 use std::sync::Arc;
@@ -147,7 +147,7 @@ impl Controller for PersistentVolumeController {
                 keys.extend(volumes.map(|volume| volume.key.clone()));
             }
         } else if key.resource == *PODS {
-            let finished = change.deleted || raftsman_controller::pods::is_terminated(&change.object);
+            let finished = change.deleted || raftsman_reconciler::pods::is_terminated(&change.object);
             for (_, claim) in
                 change.object.meta.index.iter().filter(|(index, _)| finished && **index == *POD_CLAIM_INDEX)
             {

@@ -6,8 +6,8 @@
 use crate::NodeSummary;
 use k8s_openapi::api::core::v1::{Namespace, Node};
 use raftsman_api::orphans::{OrphanedPod, Orphans, REMOVE_PODS_ANNOTATION, ordered_removals};
-use raftsman_controller::objects::{self, NAMESPACES, NODES};
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_reconciler::objects::{self, NAMESPACES, NODES};
+use raftsman_reconciler::{Action, Controller, Now, Plan, WorkKey};
 use raftsman_state::Key;
 use raftsman_state::{Change, Object, Resource, View};
 use serde_json::json;

@@ -7,9 +7,9 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::api::storage::v1::StorageClass;
 use raftsman_api::volumes::{HOSTNAME, LOCAL_PATH, LOCAL_PATH_NODE, PROVISIONED_BY};
 use raftsman_apimachinery::quantity::Quantity;
-use raftsman_controller::Action;
-use raftsman_controller::objects::{self, NODES};
-use raftsman_controller::volume_matching::claim_reference;
+use raftsman_reconciler::Action;
+use raftsman_reconciler::objects::{self, NODES};
+use raftsman_reconciler::volume_matching::claim_reference;
 use raftsman_state::Key;
 use raftsman_state::{Object, View};
 use std::collections::BTreeMap;

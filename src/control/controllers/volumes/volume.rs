@@ -13,8 +13,8 @@ use raftsman_api::volumes::{
     DELETE_ORDER, PROVISIONED_BY, RECYCLE_EPOCH, RECYCLE_PREDATES_RESTORE, SCRUBBED_BY, VOLUME_PROTECTION,
     is_reachable_from, recycle_epoch,
 };
-use raftsman_controller::objects::{self, NODES};
-use raftsman_controller::{Action, Now, Plan, TypeMeta, patch};
+use raftsman_reconciler::objects::{self, NODES};
+use raftsman_reconciler::{Action, Now, Plan, TypeMeta, patch};
 use raftsman_state::Key;
 use raftsman_state::{Object, View};
 use serde_json::{Value, json};

@@ -6,7 +6,7 @@ use ipnet::IpNet;
 use jiff::Timestamp;
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::At;
-use raftsman_controller::objects::CONFIG_MAPS;
+use raftsman_reconciler::objects::CONFIG_MAPS;
 use raftsman_state::{Key, Object, Resource, View};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -5,7 +5,7 @@ use super::revocation::RevocationController;
 use super::{Member, parse_crds};
 use crate::model::{NETWORK_REPORT, ReportSpec, ReportType};
 use crate::{network, placement, services};
-use raftsman_controller::Controller;
+use raftsman_reconciler::Controller;
 use raftsman_state::View;
 use serde_json::Value;
 use std::sync::Arc;

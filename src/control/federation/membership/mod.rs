@@ -14,7 +14,7 @@
 //!     pub fn validate(member: &Member, content: &Value) -> Result<(), impl Display>
 //! ```
 //!
-//! A controller's name starts with `federation-`, and its permissions are in `raftsman_controller::permissions`.
+//! A controller's name starts with `federation-`, and its permissions are in `raftsman_reconciler::permissions`.
 //!
 //! # Reports
 //!

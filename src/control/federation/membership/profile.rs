@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use raftsman_api::version::GIT_VERSION;
 use raftsman_apimachinery::value::At;
 use raftsman_apimachinery::{conditions, meta, time};
-use raftsman_controller::objects::NODES;
+use raftsman_reconciler::objects::NODES;
 use raftsman_state::View;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

@@ -6,7 +6,7 @@ use crate::model::{GROUP, NAMESPACE, SHARED_NAMESPACE, member_namespace};
 use ipnet::IpNet;
 use raftsman_api::federation::check_pod_cidr;
 use raftsman_apimachinery::format;
-use raftsman_controller::objects::SERVICE_ACCOUNTS;
+use raftsman_reconciler::objects::SERVICE_ACCOUNTS;
 use raftsman_state::{Key, Resource};
 use serde_json::{Value, json};
 use std::net::IpAddr;

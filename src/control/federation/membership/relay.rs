@@ -16,8 +16,8 @@ use crate::services::ExportError;
 use jiff::Timestamp;
 use raftsman_apimachinery::value::At;
 use raftsman_apimachinery::{meta, time};
-use raftsman_controller::objects::NAMESPACES;
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_reconciler::objects::NAMESPACES;
+use raftsman_reconciler::{Action, Controller, Now, Plan, WorkKey};
 use raftsman_state::{Change, Key, Object, View};
 use serde_json::json;
 use std::time::Duration;
@@ -195,7 +195,7 @@ mod tests {
     use super::*;
     use crate::membership::api::NewCluster;
     use crate::membership::{Registration, health, registration, report};
-    use raftsman_controller::testing::Cluster;
+    use raftsman_reconciler::testing::Cluster;
 
     const RELAY: ReportRelay =
         ReportRelay(

@@ -3,8 +3,8 @@
 use super::registration::{account_key, binding_key, cluster_of_namespace};
 use super::{CLUSTER_PROFILES, profile_key};
 use crate::model::NAMESPACE;
-use raftsman_controller::objects::NAMESPACES;
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_reconciler::objects::NAMESPACES;
+use raftsman_reconciler::{Action, Controller, Now, Plan, WorkKey};
 use raftsman_state::{Change, View};
 
 /// Its keys are those of the ClusterProfiles.
@@ -42,7 +42,7 @@ mod tests {
     use super::*;
     use crate::membership::api::NewCluster;
     use crate::membership::{Registration, registration};
-    use raftsman_controller::testing::Cluster;
+    use raftsman_reconciler::testing::Cluster;
 
     #[test]
     fn deleting_the_profile_deletes_the_account() {

@@ -18,7 +18,7 @@ mod tests;
 pub use report::{InvalidNetwork, NetworkReport, validate, validate_keys};
 
 use crate::membership::parse_crds;
-use raftsman_controller::Controller;
+use raftsman_reconciler::Controller;
 use serde_json::Value;
 use std::sync::Arc;
 

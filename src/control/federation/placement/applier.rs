@@ -8,9 +8,9 @@ use crate::model::NAMESPACE;
 use raftsman_api::placement::is_placeable;
 use raftsman_apimachinery::value::{At, ensure, set};
 use raftsman_apimachinery::{meta, time};
-use raftsman_controller::objects::{CLAIMS, PODS, SERVICES};
-use raftsman_controller::templates::{MIN_REPLICAS_ANNOTATION, target_namespace};
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, patch_difference};
+use raftsman_reconciler::objects::{CLAIMS, PODS, SERVICES};
+use raftsman_reconciler::templates::{MIN_REPLICAS_ANNOTATION, target_namespace};
+use raftsman_reconciler::{Action, Controller, Now, Plan, WorkKey, patch_difference};
 use raftsman_state::{Change, Key, Object, Resource, View};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -133,7 +133,7 @@ impl Controller for WorkController {
             Step::Report(State::Failed, format!("{target} is a template namespace in this cluster"))
         } else if existing.is_some() && owned.is_none() {
             // Nothing notifies this controller when an object without its label is deleted.
-            plan.requeue(raftsman_controller::queue::MAX_BACKOFF);
+            plan.requeue(raftsman_reconciler::queue::MAX_BACKOFF);
             Step::Report(State::Failed, format!("{object_key} exists and belongs to someone else; delete or rename it"))
         } else {
             apply_step(view, stored, &work, &object_key, live.as_ref())

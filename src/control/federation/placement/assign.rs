@@ -2,7 +2,7 @@
 
 use super::autoscaling::Bounds;
 use super::rebalance;
-use raftsman_controller::objects::hash;
+use raftsman_reconciler::objects::hash;
 use std::cmp::Reverse;
 use std::time::Duration;
 

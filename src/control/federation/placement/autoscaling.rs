@@ -3,7 +3,7 @@
 use super::policy::Policy;
 use crate::membership::json_of;
 use raftsman_apimachinery::value::At;
-use raftsman_controller::objects::AUTOSCALERS;
+use raftsman_reconciler::objects::AUTOSCALERS;
 use raftsman_state::{Change, Key, Object, Resource, View};
 use std::sync::Arc;
 

@@ -7,10 +7,10 @@ use super::workload_status::ROLLED_OUT;
 use crate::membership::json_of;
 use raftsman_apimachinery::value::{At, ensure, set};
 use raftsman_apimachinery::{meta, names};
-use raftsman_controller::objects::{CONTROLLER_REVISIONS, DEPLOYMENTS, REPLICA_SETS, controller_reference, keys};
-use raftsman_controller::ownership::{controlled, controller_of};
-use raftsman_controller::templates::target_namespace;
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, patch_difference};
+use raftsman_reconciler::objects::{CONTROLLER_REVISIONS, DEPLOYMENTS, REPLICA_SETS, controller_reference, keys};
+use raftsman_reconciler::ownership::{controlled, controller_of};
+use raftsman_reconciler::templates::target_namespace;
+use raftsman_reconciler::{Action, Controller, Now, Plan, WorkKey, patch_difference};
 use raftsman_state::{Change, Key, Object, Resource, View};
 use serde_json::{Value, json};
 

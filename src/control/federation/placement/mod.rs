@@ -36,7 +36,7 @@ pub use removal::pinned_templates;
 pub use template::MOVE_ANNOTATION;
 
 use crate::membership::parse_crds;
-use raftsman_controller::Controller;
+use raftsman_reconciler::Controller;
 use serde_json::Value;
 use std::sync::Arc;
 

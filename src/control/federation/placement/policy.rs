@@ -5,7 +5,7 @@ use crate::membership::Member;
 use crate::model::GROUP;
 use raftsman_api::placement::is_placeable;
 use raftsman_apimachinery::selector::{Selector, SelectorError};
-use raftsman_controller::templates::target_namespace;
+use raftsman_reconciler::templates::target_namespace;
 use raftsman_state::{Key, Object, Resource, View};
 use serde::Deserialize;
 use serde_json::Value;

@@ -6,7 +6,7 @@ use crate::membership::json_of;
 use ipnet::IpNet;
 use raftsman_apimachinery::format;
 use raftsman_apimachinery::value::At;
-use raftsman_controller::objects::{self, ENDPOINT_SLICES};
+use raftsman_reconciler::objects::{self, ENDPOINT_SLICES};
 use raftsman_state::{Key, View};
 use serde::de::DeserializeOwned;
 use serde_json::Value;

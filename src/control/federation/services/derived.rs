@@ -5,7 +5,7 @@ use super::sources::Source;
 use super::{API_VERSION, SLICE_SERVICE_LABEL};
 use raftsman_api::clusterset::{SERVICE_NAME_LABEL, SOURCE_CLUSTER_LABEL, derived_name};
 use raftsman_apimachinery::value::set;
-use raftsman_controller::objects;
+use raftsman_reconciler::objects;
 use raftsman_state::{Key, Object};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

@@ -8,8 +8,8 @@ use crate::membership::{self, CLUSTER_REPORTS, LocalCluster, json_of, local_clus
 use crate::model::{ReportSpec, ReportType};
 use raftsman_apimachinery::time;
 use raftsman_apimachinery::value::At;
-use raftsman_controller::objects::{self, ENDPOINT_SLICES, NAMESPACES, SERVICES};
-use raftsman_controller::{Action, ConditionStatus, Controller, Now, Plan, WorkKey, templates};
+use raftsman_reconciler::objects::{self, ENDPOINT_SLICES, NAMESPACES, SERVICES};
+use raftsman_reconciler::{Action, ConditionStatus, Controller, Now, Plan, WorkKey, templates};
 use raftsman_state::{Change, Key, Object, View};
 use serde_json::json;
 

@@ -9,8 +9,8 @@ use crate::membership::{json_of, local_cluster};
 use raftsman_api::clusterset::{IMPORT_CONTROLLER, derived_name, is_derived_name};
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::{At, set};
-use raftsman_controller::objects::{self, ENDPOINT_SLICES, NAMESPACES, SERVICES};
-use raftsman_controller::{Action, ConditionStatus, Controller, Now, Plan, TypeMeta, WorkKey, ownership, templates};
+use raftsman_reconciler::objects::{self, ENDPOINT_SLICES, NAMESPACES, SERVICES};
+use raftsman_reconciler::{Action, ConditionStatus, Controller, Now, Plan, TypeMeta, WorkKey, ownership, templates};
 use raftsman_state::{Change, Key, Object, View};
 use serde_json::{Value, json};
 

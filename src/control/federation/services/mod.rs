@@ -29,7 +29,7 @@ pub use report::{
 
 use crate::membership::parse_crds;
 use raftsman_apimachinery::value::{At, push};
-use raftsman_controller::Controller;
+use raftsman_reconciler::Controller;
 use raftsman_state::Resource;
 use serde_json::Value;
 use std::sync::{Arc, LazyLock};

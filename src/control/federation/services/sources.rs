@@ -5,7 +5,7 @@ use super::report::{ExportReport, Properties};
 use crate::membership::{CLUSTER_REPORTS, PEER_REPORTS, json_of, report_spec};
 use crate::model::{NAMESPACE, ReportType};
 use raftsman_apimachinery::meta;
-use raftsman_controller::objects::NAMESPACES;
+use raftsman_reconciler::objects::NAMESPACES;
 use raftsman_state::{Key, Object, ObjectName, Resource, View};
 use std::collections::BTreeMap;
 use std::sync::Arc;

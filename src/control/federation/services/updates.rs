@@ -3,7 +3,7 @@
 use crate::membership::json_of;
 use raftsman_apimachinery::value::{At, ensure, set};
 use raftsman_apimachinery::{meta, time};
-use raftsman_controller::{Action, ConditionStatus, Now, patch_difference};
+use raftsman_reconciler::{Action, ConditionStatus, Now, patch_difference};
 use raftsman_state::Object;
 use serde_json::{Value, json};
 

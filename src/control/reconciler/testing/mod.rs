@@ -9,7 +9,7 @@ use crate::{Action, Controller, ExecuteError, Now, Plan, Propagation};
 use jiff::Timestamp;
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::{At, copy, ensure, remove, set, set_default};
-use raftsman_registry::kind::Subresource;
+use raftsman_resources::kind::Subresource;
 use raftsman_state::Key;
 use raftsman_state::{Body, Meta, Object, Op, Owner, Resource, State, Txn, View};
 use serde_json::{Value, json};
@@ -95,7 +95,7 @@ fn meta_of(object: &Value) -> Meta {
         "PersistentVolumeClaim" => index.push(pair("claim-class", object.text("spec.storageClassName"))),
         "CustomResourceDefinition" => {
             let defines = format!("{}/{}", object.text("spec.group"), object.text("spec.names.kind"));
-            index.push(pair(raftsman_registry::crd::KIND_INDEX, &defines));
+            index.push(pair(raftsman_resources::crd::KIND_INDEX, &defines));
         }
         "Secret" => {
             fields.push(pair("type", object.text("type")));
@@ -317,7 +317,7 @@ impl Cluster {
         }
 
         if subresource == Some(Subresource::Status) && old.text("kind") == "Job" {
-            let kind = raftsman_registry::registry::by_kind("batch", "v1", "Job").unwrap();
+            let kind = raftsman_resources::registry::by_kind("batch", "v1", "Job").unwrap();
             let causes = kind.validate_update(&object, old, subresource);
             assert!(causes.is_empty(), "the API would reject this status: {causes:?} {object}");
         }

@@ -6,7 +6,7 @@ use crate::PodInfo;
 use crate::index::NodeAttributes;
 use k8s_openapi::api::resource::v1::{DeviceConstraint, DeviceRequest, ResourceClaim};
 use raftsman_api::devices::{self, ClaimSource, MAX_CONSUMERS_PER_CLAIM};
-use raftsman_controller::objects::{self, DEVICE_CLAIMS, DEVICE_TEMPLATES};
+use raftsman_reconciler::objects::{self, DEVICE_CLAIMS, DEVICE_TEMPLATES};
 use raftsman_state::Key;
 use raftsman_state::{Object, View};
 use std::sync::Arc;

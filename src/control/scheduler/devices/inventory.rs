@@ -5,7 +5,7 @@ use super::selectors::SelectorCache;
 use crate::events::{ClusterEvent, ClusterEvents};
 use k8s_openapi::api::resource::v1::{ResourceClaim, ResourceSlice};
 use raftsman_api::devices;
-use raftsman_controller::objects::{self, DEVICE_CLAIMS, DEVICE_CLASSES, DEVICE_SLICES};
+use raftsman_reconciler::objects::{self, DEVICE_CLAIMS, DEVICE_CLASSES, DEVICE_SLICES};
 use raftsman_state::Key;
 use raftsman_state::{Object, View};
 use raftsman_util::panic_guard;

@@ -9,7 +9,7 @@ use k8s_openapi::api::resource::v1::{DeviceClass, DeviceRequest, DeviceSubReques
 use raftsman_api::devices::MAX_DEVICES_PER_CLAIM;
 use raftsman_apimachinery::names::split_qualified_name;
 use raftsman_apimachinery::quantity::Quantity;
-use raftsman_controller::objects::{self, DEVICE_CLASSES};
+use raftsman_reconciler::objects::{self, DEVICE_CLASSES};
 use raftsman_state::Key;
 use std::sync::Arc;
 

@@ -8,7 +8,7 @@ use super::result;
 use crate::{Index, PodInfo};
 use k8s_openapi::api::resource::v1::AllocationResult;
 use raftsman_api::devices::{self, FINALIZER};
-use raftsman_controller::Action;
+use raftsman_reconciler::Action;
 use serde_json::json;
 
 /// The next writes for a pod that has been assigned a node.

@@ -17,7 +17,7 @@ use crate::{Index, PodInfo, Scheduler};
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::Mutex;
 use planner::Planner;
-use raftsman_controller::{Controller, Now, Plan, WorkKey, objects};
+use raftsman_reconciler::{Controller, Now, Plan, WorkKey, objects};
 use raftsman_state::Key;
 use raftsman_state::{Change, Resource, View};
 use raftsman_util::panic_guard;

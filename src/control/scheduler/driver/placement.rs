@@ -6,8 +6,8 @@ use crate::cycle_state::CycleState;
 use crate::extender::ExtenderInput;
 use crate::{Decision, Index, PodInfo, Preemption, Scheduler, VolumeRequirements};
 use k8s_openapi::api::core::v1::Pod;
-use raftsman_controller::placement::PlacementCheck;
-use raftsman_controller::{Now, objects, ownership, pods};
+use raftsman_reconciler::placement::PlacementCheck;
+use raftsman_reconciler::{Now, objects, ownership, pods};
 use raftsman_state::{Object, View};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -141,7 +141,7 @@ fn node_after_preemption(scheduler: &Scheduler, index: &Index, pod: &PodInfo) ->
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raftsman_controller::testing::Cluster;
+    use raftsman_reconciler::testing::Cluster;
     use serde_json::{Value, json};
 
     /// Whether each of the two pods of the node `lost` fits on `other`, which has 2 CPUs and one such pod.

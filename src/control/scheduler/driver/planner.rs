@@ -13,7 +13,7 @@ use crate::preemption::Preemption;
 use crate::queue::Attempt;
 use crate::{Assumption, Decision, PodInfo, Scheduler, VolumeRequirements, actions};
 use k8s_openapi::api::core::v1::Pod;
-use raftsman_controller::{Action, Now, Plan, TypeMeta, objects};
+use raftsman_reconciler::{Action, Now, Plan, TypeMeta, objects};
 use raftsman_state::{Key, Object};
 use std::collections::HashSet;
 use std::ops::ControlFlow;

@@ -27,7 +27,7 @@ use crate::queue::SchedulingQueue;
 use crate::volume_supply::CAPACITIES;
 use k8s_openapi::api::core::v1::{Node, Service};
 use pod_counts::PodCountCache;
-use raftsman_controller::objects;
+use raftsman_reconciler::objects;
 use raftsman_state::Key;
 use raftsman_state::{Change, Object, Resource, View};
 use raftsman_util::panic_guard;

@@ -4,7 +4,7 @@ use super::nodes::NodeId;
 use crate::PodInfo;
 use crate::term::Term;
 use raftsman_apimachinery::selector::{Operator, Selector};
-use raftsman_controller::objects::hash;
+use raftsman_reconciler::objects::hash;
 use raftsman_state::View;
 use std::collections::HashMap;
 

@@ -1,8 +1,8 @@
 use super::*;
 use crate::testing::{merged, pod};
 use proptest::prelude::*;
-use raftsman_controller::objects;
-use raftsman_controller::testing::Cluster;
+use raftsman_reconciler::objects;
+use raftsman_reconciler::testing::Cluster;
 use serde_json::{Value, json};
 
 /// Changes to a pod. Together they set every field that scheduling reads.

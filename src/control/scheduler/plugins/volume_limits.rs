@@ -8,7 +8,7 @@ use crate::index::CSI_NODES;
 use crate::volumes::{CsiVolume, csi_volume};
 use crate::{Index, NodeInfo, PodInfo};
 use k8s_openapi::api::storage::v1::CSINode;
-use raftsman_controller::objects;
+use raftsman_reconciler::objects;
 use raftsman_state::Key;
 use std::collections::{BTreeMap, BTreeSet};
 

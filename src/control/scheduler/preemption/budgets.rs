@@ -3,7 +3,7 @@
 use crate::{Index, PodInfo, term};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use raftsman_apimachinery::selector::Selector;
-use raftsman_controller::objects;
+use raftsman_reconciler::objects;
 use raftsman_state::Resource;
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};

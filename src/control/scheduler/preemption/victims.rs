@@ -8,7 +8,7 @@ use crate::extender::{NodeVictims, Victim};
 use crate::plugins::Rejection;
 use crate::{Index, NodeInfo, PodInfo};
 use k8s_openapi::api::core::v1::Pod;
-use raftsman_controller::objects;
+use raftsman_reconciler::objects;
 use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -12,7 +12,7 @@ use crate::plugins::{self, Plugin, PluginMask, Rejection};
 use crate::preemption::{self, Preemption};
 use crate::reasons::Reasons;
 use crate::{Index, NodeInfo, PodInfo};
-use raftsman_controller::objects;
+use raftsman_reconciler::objects;
 use raftsman_util::splitmix::GAMMA;
 use std::borrow::Cow;
 use std::sync::Arc;

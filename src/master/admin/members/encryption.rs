@@ -6,7 +6,7 @@ use futures::future::join_all;
 use raftsman_master_base::encrypted::is_stored;
 use raftsman_proto::v1::EncryptionRequest;
 use raftsman_proto::v1::membership_client::MembershipClient;
-use raftsman_registry::registry::Kinds;
+use raftsman_resources::registry::Kinds;
 use raftsman_state::store::Store;
 use raftsman_store::EncryptionStatus;
 use serde_json::{Value, json};

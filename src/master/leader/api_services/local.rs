@@ -2,8 +2,8 @@
 //!
 //! Mirrors Kubernetes' `staging/src/k8s.io/kube-aggregator/pkg/controllers/autoregister/autoregister_controller.go`.
 
-use raftsman_controller::Action;
-use raftsman_registry::registry::Kinds;
+use raftsman_reconciler::Action;
+use raftsman_resources::registry::Kinds;
 use raftsman_state::{Key, Resource, View};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -54,7 +54,7 @@ mod tests {
     use crate::ApiExecutor;
     use raftsman_apiserver::ApiConfig;
     use raftsman_apiserver::write::Api;
-    use raftsman_controller::Executor as _;
+    use raftsman_reconciler::Executor as _;
     use raftsman_state::memory::MemoryStore;
     use std::sync::Arc;
 
@@ -94,7 +94,7 @@ mod tests {
                 "conditions": [{ "type": "Established", "status": "True" }],
             },
         });
-        let with_crd = Kinds::built_in().with(raftsman_registry::crd::served_kinds(&crd, 1));
+        let with_crd = Kinds::built_in().with(raftsman_resources::crd::served_kinds(&crd, 1));
 
         assert_eq!(settle(&api, &with_crd).await, ["create v1.example.com"]);
         assert_eq!(settle(&api, Kinds::built_in()).await, ["delete v1.example.com"]);

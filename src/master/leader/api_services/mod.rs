@@ -12,11 +12,11 @@ use raftsman_apimachinery::value::At;
 use raftsman_apimachinery::{meta, time};
 use raftsman_apiserver::write::Api;
 use raftsman_apiserver::{NodeClients, check_api_services};
-use raftsman_controller::{Action, Clock as _, ExecuteError, Executor, SystemClock};
 use raftsman_controllers::HeartbeatTable;
 use raftsman_master_base::tables;
 use raftsman_pki::HostCredentials;
-use raftsman_registry::kind::Subresource;
+use raftsman_reconciler::{Action, Clock as _, ExecuteError, Executor, SystemClock};
+use raftsman_resources::kind::Subresource;
 use raftsman_state::store::Members;
 use raftsman_state::{Key, Object, Resource, View};
 use serde_json::{Value, json};
@@ -28,7 +28,7 @@ pub(super) const CONTROLLER: &str = "apiservice-status-available-controller";
 pub(super) const API_SERVICES: &str = "apiregistration.k8s.io/apiservices";
 const FAILED_CHECK_REASON: &str = "FailedDiscoveryCheck";
 /// APIServices, the CRDs that get one, and the resources that locate their servers.
-const WATCHED: &[&str] = &[API_SERVICES, raftsman_registry::crd::CRDS, "services", "discovery.k8s.io/endpointslices"];
+const WATCHED: &[&str] = &[API_SERVICES, raftsman_resources::crd::CRDS, "services", "discovery.k8s.io/endpointslices"];
 const RESYNC_INTERVAL: Duration = Duration::from_secs(10);
 /// An APIService refuses requests while its check fails, so that is repeated sooner.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);

@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use raftsman_apiserver::{Destination, HttpWebhookClient, NodeTls, Trust};
 use raftsman_config::{SchedulerConfig, SchedulerSource};
-use raftsman_controller::{ExecuteError, objects};
+use raftsman_reconciler::{ExecuteError, objects};
 use raftsman_scheduler::{
     Configuration, Extender, ExtenderCall, ExtenderRequest, ExtenderResponse, ExtenderResults, ExtenderTls,
     NodeResults, NodeVictims, Standby, Victim,

@@ -11,10 +11,10 @@ use crate::metrics;
 use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::write::{Api, Binding, Caller, DeleteOptions, PatchKind, Preconditions, Target, WriteOptions};
 use raftsman_apiserver::{NodeClients, purge_namespace};
-use raftsman_controller::objects::{AUTOSCALERS, NAMESPACES};
-use raftsman_controller::{Action, ExecuteError, Executor};
 use raftsman_federation::membership::WORKS;
-use raftsman_registry::kind::Subresource;
+use raftsman_reconciler::objects::{AUTOSCALERS, NAMESPACES};
+use raftsman_reconciler::{Action, ExecuteError, Executor};
+use raftsman_resources::kind::Subresource;
 use raftsman_state::Key;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -180,7 +180,7 @@ impl Executor for ApiExecutor {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raftsman_controller::objects::CONFIG_MAPS;
+    use raftsman_reconciler::objects::CONFIG_MAPS;
 
     #[tokio::test]
     async fn rejects_write_beyond_the_controllers_permissions() {

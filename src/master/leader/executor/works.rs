@@ -7,8 +7,8 @@ use raftsman_apiserver::auth::UserInfo;
 use raftsman_apiserver::write::{
     Api, Caller, DeleteOptions, FieldValidation, Preconditions, Propagation, Target, WriteOptions,
 };
-use raftsman_controller::ExecuteError;
 use raftsman_federation::placement::{FIELD_MANAGER, Operation, WorkRequest};
+use raftsman_reconciler::ExecuteError;
 use serde::Deserialize as _;
 use serde_json::Value;
 
@@ -116,7 +116,7 @@ fn execute_error(target: &Target, status: Status) -> ExecuteError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raftsman_controller::objects::CONFIG_MAPS;
+    use raftsman_reconciler::objects::CONFIG_MAPS;
     use raftsman_state::Key;
     use raftsman_state::memory::MemoryStore;
     use serde_json::json;

@@ -9,7 +9,7 @@ pub use ready::ReadyClient;
 use crate::ApiExecutor;
 use futures::future::join_all;
 use raftsman_config::HostConfig;
-use raftsman_controller::{Action, ExecuteError, Executor};
+use raftsman_reconciler::{Action, ExecuteError, Executor};
 use raftsman_state::store::{Members, Store};
 use raftsman_state::{Key, Resource, View};
 use raftsman_store::is_tiebreaker;

@@ -14,11 +14,11 @@ use futures::future::join_all;
 use liveness::Liveness;
 use plan::Move;
 use raftsman_api::load_balancer::{RESERVATIONS, Reservation};
-use raftsman_controller::{
-    Clock, EventCorrelator, EventSource, EventSpec, EventType, Executor, ObjectRef, SystemClock, record_event,
-};
 use raftsman_controllers::HeartbeatTable;
 use raftsman_master_base::tables;
+use raftsman_reconciler::{
+    Clock, EventCorrelator, EventSource, EventSpec, EventType, Executor, ObjectRef, SystemClock, record_event,
+};
 use raftsman_state::store::Store;
 use raftsman_state::{Body, Compare, Key, Meta, Op, Outcome, Resource, Txn, View};
 use std::collections::BTreeMap;

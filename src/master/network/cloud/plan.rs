@@ -85,7 +85,7 @@ pub fn plan(view: &View) -> Plan {
 mod tests {
     use super::*;
     use k8s_openapi::api::core::v1::Node;
-    use raftsman_controller::testing::was_decoded;
+    use raftsman_reconciler::testing::was_decoded;
     use raftsman_state::{Body, Op, State, Txn};
     use serde_json::json;
     use std::sync::Arc;

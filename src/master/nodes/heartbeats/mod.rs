@@ -3,13 +3,13 @@
 use crate::stream::{ACK_TIMEOUT, OutboundSender};
 use parking_lot::RwLock;
 use raftsman_api::heartbeat;
-use raftsman_controller::objects::NODES;
-use raftsman_controller::{Clock, SystemClock};
 use raftsman_controllers::HeartbeatTable;
 use raftsman_master_base::Peers;
 use raftsman_proto::v1::leader_client::LeaderClient;
 use raftsman_proto::v1::master_message::Message;
 use raftsman_proto::v1::{HeartbeatAck, HeartbeatsRequest, HeartbeatsResponse, MasterMessage};
+use raftsman_reconciler::objects::NODES;
+use raftsman_reconciler::{Clock, SystemClock};
 use raftsman_state::View;
 use raftsman_state::level::{SCALED_HEARTBEATS, cluster_level};
 use raftsman_state::store::{Leadership, Store};

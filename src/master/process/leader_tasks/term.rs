@@ -3,7 +3,6 @@
 use super::{EVENT_TTL, LeaderTasks, TERMINATED_POD_THRESHOLD};
 use raftsman_api::heartbeat;
 use raftsman_apiserver::bootstrap_objects;
-use raftsman_controller::{Limits, Runner, SystemClock};
 use raftsman_controllers::{HeartbeatTable, Heartbeats as _, Settings, UsageTable};
 use raftsman_master_addons::AddonApplier;
 use raftsman_master_admin::CsrSigner;
@@ -12,6 +11,7 @@ use raftsman_master_leader::{
     metrics, pod_metrics, quorum,
 };
 use raftsman_master_network::{AnnouncerTask, BackendTask, address_hook};
+use raftsman_reconciler::{Limits, Runner, SystemClock};
 use raftsman_scheduler::SchedulerDriver;
 use raftsman_state::Key;
 use raftsman_state::store::Store;

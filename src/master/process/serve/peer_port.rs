@@ -3,7 +3,6 @@
 use super::Master;
 use crate::MasterError;
 use crate::leader_service::LeaderService;
-use raftsman_controller::{EventRecorder, SystemClock};
 use raftsman_master_admin::{MemberStatus, MembershipService};
 use raftsman_master_leader::{ApiExecutor, StoreViews};
 use raftsman_master_nodes::{HeartbeatRelay, MastersService, NodeRedirects, NodeStreams, TunnelService};
@@ -12,6 +11,7 @@ use raftsman_proto::v1::masters_server::MastersServer;
 use raftsman_proto::v1::membership_server::MembershipServer;
 use raftsman_proto::v1::support_server::SupportServer;
 use raftsman_proto::v1::tunnels_server::TunnelsServer;
+use raftsman_reconciler::{EventRecorder, SystemClock};
 use raftsman_store::PeerPort;
 use std::sync::Arc;
 use tokio::net::TcpListener;

@@ -9,7 +9,7 @@ use super::limits::MIB;
 use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::ApiConfig;
 use raftsman_apiserver::write::{Api, Caller, DeleteOptions, PatchKind, Target, WriteOptions};
-use raftsman_registry::kind::Subresource;
+use raftsman_resources::kind::Subresource;
 use raftsman_state::memory::MemoryStore;
 use raftsman_state::store::{MemberInfo, Members, Store};
 use raftsman_state::{Op, Resource, Txn};

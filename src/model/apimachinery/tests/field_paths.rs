@@ -79,8 +79,7 @@ const NOT_IN_SCHEMA: &[&str] = &[
 ];
 
 /// Directories and files with these names are not production code, or deal with custom kinds.
-const SKIPPED: &[&str] =
-    &["tests", "testing", "fixture", "fixtures", "manual_tests", "node_modules", "federation", "master-federation"];
+const SKIPPED: &[&str] = &["tests", "testing", "fixture", "fixtures", "manual_tests", "node_modules", "federation"];
 
 /// Inline test modules and comment lines.
 const IGNORED_TEXT: &str = r"(?ms)^#\[cfg\(test\)\]\n[a-z() ]*mod \w+ \{$.*?^\}$|^ *//[^\n]*";

@@ -7,8 +7,8 @@ use raftsman_apimachinery::value::{At, set};
 use raftsman_apimachinery::yaml;
 use raftsman_node_objects::cache::api_references;
 use raftsman_node_objects::pod::SOURCE_ANNOTATION;
-use raftsman_registry::kinds::pod::{add_earlier_defaults, new_rules};
-use raftsman_registry::registry;
+use raftsman_resources::kinds::pod::{add_earlier_defaults, new_rules};
+use raftsman_resources::registry;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 

@@ -116,7 +116,7 @@ mod tests {
     use base64::Engine as _;
     use base64::engine::general_purpose::STANDARD;
     use raftsman_api::certificates::KEY_TYPES;
-    use raftsman_registry::registry;
+    use raftsman_resources::registry;
 
     #[test]
     fn api_accepts_each_key_type_and_verifies_signature() {

@@ -9,7 +9,7 @@ use crate::{DeviceError, PluginError, socket};
 use raftsman_proto::device_plugin::registration_server::{Registration, RegistrationServer};
 use raftsman_proto::device_plugin::{Empty, RegisterRequest};
 use raftsman_proto::registration::PluginInfo;
-use raftsman_registry::kinds::is_extended_resource;
+use raftsman_resources::kinds::is_extended_resource;
 use raftsman_util::task;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;

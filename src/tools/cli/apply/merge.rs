@@ -4,7 +4,7 @@
 //! Mirrors Kubernetes' `staging/src/k8s.io/kubectl/pkg/cmd/apply/patcher.go`.
 
 use raftsman_apimachinery::schema::{FieldRule, PatchStrategy, Shape};
-use raftsman_registry::registry;
+use raftsman_resources::registry;
 use serde_json::{Map, Value, json};
 use std::collections::HashSet;
 

@@ -12,7 +12,7 @@ use crate::webhook_client::PlanError;
 use crate::write::Effects;
 use raftsman_apimachinery::status::{Cause, Status};
 use raftsman_apimachinery::value::At;
-use raftsman_registry::kind::Subresource;
+use raftsman_resources::kind::Subresource;
 use raftsman_state::level::{RELEASE_0_2, cluster_level};
 use serde_json::Value;
 use std::collections::BTreeSet;

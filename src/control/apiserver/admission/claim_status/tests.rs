@@ -3,7 +3,7 @@ use crate::auth::UserInfo;
 use crate::config::ApiConfig;
 use crate::write::{Api, Caller, PatchKind, Target, WriteOptions};
 use raftsman_apimachinery::value::At;
-use raftsman_registry::kind::Subresource;
+use raftsman_resources::kind::Subresource;
 use raftsman_state::memory::MemoryStore;
 use raftsman_state::{Body, Op, Txn, level};
 use serde_json::{Value, json};

@@ -17,7 +17,7 @@ use base64::engine::general_purpose::STANDARD;
 use raftsman_api::taints::WATCHED_ANNOTATION;
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At;
-use raftsman_registry::kind::Subresource;
+use raftsman_resources::kind::Subresource;
 use serde_json::Value;
 use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::pem::parse_x509_pem;

@@ -5,7 +5,7 @@ use crate::admission::{AdmissionContext, Operation};
 use crate::auth::{Attributes, Decision, MIRROR_ANNOTATION};
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::At;
-use raftsman_registry::kind::Subresource;
+use raftsman_resources::kind::Subresource;
 use raftsman_state::{Key, Resource};
 use serde_json::Value;
 

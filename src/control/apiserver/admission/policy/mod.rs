@@ -24,7 +24,7 @@ use binding::Binding;
 use definition::{AuditAnnotation, Definition};
 use raftsman_apimachinery::status::{Cause, Status};
 use raftsman_cel::Budget;
-use raftsman_registry::kind::Strategy;
+use raftsman_resources::kind::Strategy;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -3,8 +3,8 @@
 
 use crate::admission::AdmissionContext;
 use raftsman_apimachinery::value::{At, size_within};
-use raftsman_registry::pod_security::extract_pod;
-use raftsman_registry::quota::affinity_terms;
+use raftsman_resources::pod_security::extract_pod;
+use raftsman_resources::quota::affinity_terms;
 use serde_json::Value;
 
 const MAX_COPIES: usize = 16;

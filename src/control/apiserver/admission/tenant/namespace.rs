@@ -8,7 +8,7 @@ use raftsman_api::volumes::LOCAL_PATH;
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::status::{Cause, Status};
 use raftsman_apimachinery::value::{At, ensure};
-use raftsman_registry::quota::claims_of_class;
+use raftsman_resources::quota::claims_of_class;
 use raftsman_state::{Key, Resource, View};
 use serde_json::{Value, json};
 

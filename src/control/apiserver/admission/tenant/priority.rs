@@ -4,8 +4,8 @@ use super::read_all;
 use crate::admission::AdmissionContext;
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::At;
-use raftsman_registry::pod_security::extract_pod;
-use raftsman_registry::quota::{default_priority, names_priority_class};
+use raftsman_resources::pod_security::extract_pod;
+use raftsman_resources::quota::{default_priority, names_priority_class};
 use serde_json::Value;
 
 #[derive(Debug, thiserror::Error)]

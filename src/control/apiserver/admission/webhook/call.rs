@@ -12,7 +12,7 @@ use crate::webhook_client::{PlanError, WebhookRequest};
 use raftsman_apimachinery::patch;
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At;
-use raftsman_registry::kind::Strategy;
+use raftsman_resources::kind::Strategy;
 use serde_json::{Value, json};
 
 fn internal_error(message: &str) -> Status {

@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use raftsman_apimachinery::value::At;
 use raftsman_cel::{Environment, Expression};
-use raftsman_registry::kind::Strategy;
+use raftsman_resources::kind::Strategy;
 use raftsman_state::Object;
 use serde_json::Value;
 use std::sync::Arc;

@@ -8,8 +8,8 @@ use crate::webhook_client::PlanError;
 use crate::write::{self, Propagation, WriteContext, scale_of};
 use raftsman_apimachinery::value::{At, copy, set, set_default};
 use raftsman_cel::{Budget, Check, EvalError, Expression, Inputs};
-use raftsman_registry::crd::restore_nulls;
-use raftsman_registry::kind::{Schema, Strategy, Subresource};
+use raftsman_resources::crd::restore_nulls;
+use raftsman_resources::kind::{Schema, Strategy, Subresource};
 use raftsman_state::{Key, Resource};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -135,7 +135,7 @@ pub(in super::super) fn attributes(review: &AdmissionContext<'_>, kind: &dyn Str
     let target = review.target;
     let subresource = target.subresource.map_or("", Subresource::path);
 
-    let kind_of = |kind_info: &raftsman_registry::kind::KindInfo| {
+    let kind_of = |kind_info: &raftsman_resources::kind::KindInfo| {
         let [group, version, kind] = match target.subresource {
             None
             | Some(
@@ -150,7 +150,7 @@ pub(in super::super) fn attributes(review: &AdmissionContext<'_>, kind: &dyn Str
         };
         json!({ "group": group, "version": version, "kind": kind })
     };
-    let resource = |kind_info: &raftsman_registry::kind::KindInfo| json!({ "group": kind_info.group, "version": kind_info.version, "resource": kind_info.plural });
+    let resource = |kind_info: &raftsman_resources::kind::KindInfo| json!({ "group": kind_info.group, "version": kind_info.version, "resource": kind_info.plural });
 
     let mut request = json!({
         "uid": review.context.request_uid,

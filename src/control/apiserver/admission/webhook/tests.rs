@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At;
-use raftsman_registry::kind::Subresource;
+use raftsman_resources::kind::Subresource;
 use raftsman_state::memory::MemoryStore;
 use raftsman_state::{Body, Key, Meta, Op, Resource, Txn};
 use serde_json::{Value, json};

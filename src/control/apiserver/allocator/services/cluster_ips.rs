@@ -9,7 +9,7 @@ use crate::write::{Effects, Target, reservation};
 use ipnet::IpNet;
 use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::value::{At, set};
-use raftsman_registry::kind::RequestTime;
+use raftsman_resources::kind::RequestTime;
 use raftsman_state::{Key, Resource, View};
 use serde_json::{Value, json};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};

@@ -10,8 +10,8 @@ use crate::config::ApiConfig;
 use crate::write::{Effects, Target};
 use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::value::At;
-use raftsman_registry::kind::RequestTime;
-use raftsman_registry::kinds::Service;
+use raftsman_resources::kind::RequestTime;
+use raftsman_resources::kinds::Service;
 use raftsman_state::{Key, View};
 use serde_json::Value;
 

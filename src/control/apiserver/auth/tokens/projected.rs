@@ -4,7 +4,7 @@ use super::request::pod_spec;
 use crate::write::{Caller, Target, store_error};
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At;
-use raftsman_registry::kind::Subresource;
+use raftsman_resources::kind::Subresource;
 use raftsman_state::store::Store;
 use raftsman_state::{Key, Resource, View};
 use serde_json::{Value, json};

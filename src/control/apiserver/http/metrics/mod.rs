@@ -6,7 +6,7 @@ mod slis;
 
 pub(crate) use requests::{KUBERNETES_LABELS, LABEL_SCHEME_ANNOTATION, LabelScheme, RequestLabels};
 
-use raftsman_registry::registry::Kinds;
+use raftsman_resources::registry::Kinds;
 use raftsman_util::metrics::{Counter, Gauge, Histogram, Registry};
 use requests::Requests;
 use slis::HealthCheckMetrics;

@@ -2,7 +2,7 @@
 
 use crate::http::client::{Client, client, names};
 use http_body_util::BodyExt as _;
-use raftsman_registry::cbor::{self, CONTENT_TYPE};
+use raftsman_resources::cbor::{self, CONTENT_TYPE};
 use serde_json::{Value, json};
 
 const ACCEPT_CBOR: (&str, &str) = ("accept", "application/json;q=0.9,application/cbor;q=1");

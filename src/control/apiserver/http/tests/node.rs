@@ -15,7 +15,7 @@ use raftsman_proto::v1::{
     Chunk, ContainerUsage, ForwardInput, ListImagesRequest, ListImagesResponse, LogsRequest, MetricsRequest,
     MetricsResponse, PastUsage, PodRef, PodUsage, StatsRequest, StatsResponse, StreamInput, StreamOutput, Usage,
 };
-use raftsman_registry::kind::Subresource;
+use raftsman_resources::kind::Subresource;
 use serde_json::{Value, json};
 use std::pin::Pin;
 use tokio::net::TcpListener;
@@ -524,7 +524,7 @@ async fn watches_come_over_websockets_with_a_message_for_each_event() {
     assert!(messages.iter().all(Message::is_text));
 
     let mut request = format!("wss://{}/api/v1/namespaces?watch=1", server.address).into_client_request().unwrap();
-    request.headers_mut().insert("accept", raftsman_registry::protobuf::CONTENT_TYPE.parse().unwrap());
+    request.headers_mut().insert("accept", raftsman_resources::protobuf::CONTENT_TYPE.parse().unwrap());
     let stream = server.connect(server.admin(), b"http/1.1").await;
     let (mut socket, _) = tokio_tungstenite::client_async(request, stream).await.unwrap();
     assert!(socket.next().await.unwrap().unwrap().into_data().starts_with(b"\x0a\x05ADDED"));

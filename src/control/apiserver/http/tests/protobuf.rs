@@ -2,7 +2,7 @@
 
 use crate::http::client::{client, names};
 use http_body_util::BodyExt as _;
-use raftsman_registry::protobuf::{self, CONTENT_TYPE};
+use raftsman_resources::protobuf::{self, CONTENT_TYPE};
 use serde_json::{Value, json};
 
 const GO_ACCEPT: (&str, &str) = ("accept", "application/vnd.kubernetes.protobuf,application/json");

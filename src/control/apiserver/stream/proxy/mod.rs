@@ -22,7 +22,7 @@ use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use links::LinkRewriter;
 use raftsman_apimachinery::status::Status;
-use raftsman_registry::kind::Subresource;
+use raftsman_resources::kind::Subresource;
 use raftsman_util::task;
 use serde_json::json;
 use std::error::Error;

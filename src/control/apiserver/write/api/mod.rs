@@ -18,7 +18,7 @@ use crate::read::VersionConverter;
 use crate::shares::Shares;
 use crate::webhook_client::{NoopWebhookClient, PlanError, WebhookClient};
 use raftsman_apimachinery::status::Status;
-use raftsman_registry::registry::Kinds;
+use raftsman_resources::registry::Kinds;
 use raftsman_state::store::Store;
 use raftsman_state::{Key, View};
 use std::sync::Arc;

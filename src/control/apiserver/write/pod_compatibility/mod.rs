@@ -10,7 +10,7 @@ pub(super) use defaults::SpecDefaults;
 use super::{Caller, Warnings};
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::status::Cause;
-use raftsman_registry::kinds::pod::new_rules;
+use raftsman_resources::kinds::pod::new_rules;
 use raftsman_state::{Object, View};
 use serde_json::Value;
 use std::sync::Arc;

@@ -3,7 +3,7 @@ use crate::write::encode::draft;
 use crate::write::fixture::{Fixture, fixture, pod, target, value};
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::{At, set};
-use raftsman_registry::kind::Subresource;
+use raftsman_resources::kind::Subresource;
 use raftsman_state::Txn;
 use raftsman_state::level::{self, RELEASE_0_2};
 use raftsman_state::store::Store as _;
@@ -38,8 +38,8 @@ fn earlier_manifest() -> Value {
 /// [`earlier_manifest`] as release 0.1 stored it.
 fn earlier_spec() -> Value {
     let mut spec = earlier_manifest();
-    raftsman_registry::kinds::pod::add_earlier_defaults(&mut spec);
-    raftsman_registry::kinds::pod::default_spec(&mut spec);
+    raftsman_resources::kinds::pod::add_earlier_defaults(&mut spec);
+    raftsman_resources::kinds::pod::default_spec(&mut spec);
 
     let container = &mut spec["containers"][0];
     set(container, "resources.requests.cpu", "100u");

@@ -194,7 +194,7 @@ async fn update_that_finishes_a_deletion_leaks_no_reservation() {
 
 #[tokio::test]
 async fn load_balancer_ips_are_unique_and_freed_with_the_type() {
-    use raftsman_registry::kind::Subresource;
+    use raftsman_resources::kind::Subresource;
 
     let network = raftsman_config::NetworkConfig {
         load_balancer: serde_json::from_value(json!({ "pools": ["192.0.2.200-192.0.2.209"] })).unwrap(),
@@ -300,7 +300,7 @@ async fn health_check_node_port_is_allocated_and_freed() {
 
 #[tokio::test]
 async fn services_use_additional_service_cidrs() {
-    use raftsman_registry::kind::Subresource;
+    use raftsman_resources::kind::Subresource;
 
     let network = raftsman_config::NetworkConfig {
         service_cidr: "10.96.0.0/29".parse::<ipnet::IpNet>().unwrap().into(),

@@ -1,7 +1,7 @@
 use crate::write::fixture::{fixture, pod, service, target, value};
 use crate::write::{Binding, PatchKind, WriteOptions};
 use raftsman_apimachinery::value::At;
-use raftsman_registry::kind::Subresource;
+use raftsman_resources::kind::Subresource;
 use raftsman_state::store::Store;
 use serde_json::{Value, json};
 

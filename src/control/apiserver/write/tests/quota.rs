@@ -10,7 +10,7 @@ use crate::write::request::WriteRequest;
 use crate::write::*;
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::{At, set};
-use raftsman_registry::kind::Subresource;
+use raftsman_resources::kind::Subresource;
 use raftsman_state::store::Store;
 use raftsman_state::{Compare, Key, Object, Outcome};
 use serde_json::{Value, json};

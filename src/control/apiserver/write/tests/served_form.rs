@@ -4,7 +4,7 @@ use crate::write::encode::{body, extract_meta};
 use crate::write::fixture::{Fixture, fixture, pod, target, value};
 use crate::write::{FieldValidation, PatchKind, WriteOptions};
 use raftsman_apimachinery::value::{At, remove, set};
-use raftsman_registry::kind::Subresource;
+use raftsman_resources::kind::Subresource;
 use raftsman_state::store::Store as _;
 use raftsman_state::{Op, Txn};
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 use crate::write::fixture::{fixture, pod, service, target, value};
 use crate::write::*;
 use raftsman_apimachinery::value::{At, set};
-use raftsman_registry::kind::Subresource;
+use raftsman_resources::kind::Subresource;
 use raftsman_state::Txn;
 use raftsman_state::store::{Leadership, Store};
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 use super::Fixture;
 use crate::autoscaler::*;
 use raftsman_apimachinery::value::{At, set};
-use raftsman_controller::objects::DEPLOYMENTS;
+use raftsman_reconciler::objects::DEPLOYMENTS;
 use raftsman_state::Key;
 use serde_json::{Value, json};
 

@@ -2,8 +2,8 @@ mod custom_metrics;
 
 use super::*;
 use raftsman_apimachinery::value::{At, set};
-use raftsman_controller::objects::{DEPLOYMENTS, EVENTS};
-use raftsman_controller::testing::Cluster;
+use raftsman_reconciler::objects::{DEPLOYMENTS, EVENTS};
+use raftsman_reconciler::testing::Cluster;
 use raftsman_state::Key;
 use serde_json::{Value, json};
 

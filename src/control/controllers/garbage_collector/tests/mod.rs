@@ -2,8 +2,8 @@ mod ownership;
 
 use super::*;
 use proptest::prelude::*;
-use raftsman_controller::objects;
-use raftsman_controller::testing::Cluster;
+use raftsman_reconciler::objects;
+use raftsman_reconciler::testing::Cluster;
 use raftsman_state::Key;
 use raftsman_util::splitmix::SplitMix64;
 
@@ -177,7 +177,7 @@ fn a_dependent_that_got_another_owner_meanwhile_stays() {
     let plan = GarbageCollector.plan(&cluster.view(), &key("child"), &now);
     cluster.put(object("child", &[("unrelated", "uid-unrelated", true)]));
     let delete = plan.actions().next().unwrap().clone();
-    assert!(matches!(cluster.execute(&delete), Err(raftsman_controller::ExecuteError::Conflict(_))));
+    assert!(matches!(cluster.execute(&delete), Err(raftsman_reconciler::ExecuteError::Conflict(_))));
 }
 
 proptest! {

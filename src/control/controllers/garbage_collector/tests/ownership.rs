@@ -8,8 +8,8 @@ use crate::job::{JobController, TRACKING_FINALIZER};
 use crate::replicas::ReplicasController;
 use crate::stateful_set::StatefulSetController;
 use raftsman_apimachinery::meta;
-use raftsman_controller::testing::Cluster;
-use raftsman_controller::{Controller, Propagation};
+use raftsman_reconciler::testing::Cluster;
+use raftsman_reconciler::{Controller, Propagation};
 use raftsman_state::Object;
 use serde_json::{Value, json};
 

@@ -6,8 +6,8 @@ mod policy;
 use super::fixture::{COMPLETE, Fixture, failed};
 use super::*;
 use raftsman_apimachinery::value::{At, set};
-use raftsman_controller::Propagation;
-use raftsman_controller::objects::EVENTS;
+use raftsman_reconciler::Propagation;
+use raftsman_reconciler::objects::EVENTS;
 use serde_json::json;
 
 #[test]

@@ -6,7 +6,7 @@ use crate::job::{IndexSet, JobController, job_pods};
 use proptest::prelude::*;
 use proptest::test_runner::FileFailurePersistence;
 use raftsman_apimachinery::value::{At, set};
-use raftsman_controller::Controller;
+use raftsman_reconciler::Controller;
 use raftsman_state::Key;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,7 +3,7 @@
 use crate::HeartbeatTable;
 use crate::pod_gc::*;
 use raftsman_api::fencing::{CONDITION, FencingPolicy};
-use raftsman_controller::testing::Cluster;
+use raftsman_reconciler::testing::Cluster;
 use serde_json::{Value, json};
 
 const POLICY: FencingPolicy = FencingPolicy { freeze: true, deadline: Duration::from_secs(30) };
@@ -101,7 +101,7 @@ fn concurrent_grant_makes_the_deletion_conflict() {
     let plan = controller.plan(&cluster.view(), &key, &cluster.now());
     cluster.put(pod("gone", true, true));
     let delete = plan.actions().next().unwrap().clone();
-    assert!(matches!(cluster.execute(&delete), Err(raftsman_controller::ExecuteError::Conflict(_))));
+    assert!(matches!(cluster.execute(&delete), Err(raftsman_reconciler::ExecuteError::Conflict(_))));
 }
 
 #[test]

@@ -1,8 +1,8 @@
 mod fenced_pods;
 
 use super::*;
-use raftsman_controller::objects::LEASES;
-use raftsman_controller::testing::Cluster;
+use raftsman_reconciler::objects::LEASES;
+use raftsman_reconciler::testing::Cluster;
 use serde_json::{Value, json};
 
 const DEADLINE: Duration = Duration::from_secs(30);

@@ -7,8 +7,8 @@ use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
 use k8s_openapi::api::core::v1::{Pod, Volume};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use raftsman_api::fencing::Mobility;
-use raftsman_controller::objects::{self, DEPLOYMENTS, PODS, REPLICA_SETS};
-use raftsman_controller::{PodSummary, ownership};
+use raftsman_reconciler::objects::{self, DEPLOYMENTS, PODS, REPLICA_SETS};
+use raftsman_reconciler::{PodSummary, ownership};
 use raftsman_state::{Object, View};
 use std::sync::Arc;
 

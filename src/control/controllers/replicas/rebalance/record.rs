@@ -1,7 +1,7 @@
 //! The progress of rebalancing, stored on the ReplicaSet or ReplicationController so that it survives a leader change.
 
 use super::Owner;
-use raftsman_controller::Action;
+use raftsman_reconciler::Action;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::collections::BTreeMap;

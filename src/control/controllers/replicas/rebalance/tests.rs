@@ -1,9 +1,9 @@
 use super::*;
 use crate::replicas::ReplicasController;
 use raftsman_apimachinery::time::format_seconds;
-use raftsman_controller::placement::FixedPlacement;
-use raftsman_controller::pods;
-use raftsman_controller::testing::Cluster;
+use raftsman_reconciler::placement::FixedPlacement;
+use raftsman_reconciler::pods;
+use raftsman_reconciler::testing::Cluster;
 use serde_json::{Value, json};
 
 struct Scenario {

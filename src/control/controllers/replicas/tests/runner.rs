@@ -1,13 +1,13 @@
 use crate::replicas::ReplicasController;
 use async_trait::async_trait;
-use raftsman_controller::SystemClock;
-use raftsman_controller::events::EventRecorder;
-use raftsman_controller::objects::{CONFIG_MAPS, PODS};
-use raftsman_controller::plan_executor::PlanExecutor;
-use raftsman_controller::queue::Outcome;
-use raftsman_controller::testing::Cluster;
-use raftsman_controller::{Action, ExecuteError, Now, Plan, WorkKey};
-use raftsman_controller::{Controller, Executor, Limits, Runner, ViewSource};
+use raftsman_reconciler::SystemClock;
+use raftsman_reconciler::events::EventRecorder;
+use raftsman_reconciler::objects::{CONFIG_MAPS, PODS};
+use raftsman_reconciler::plan_executor::PlanExecutor;
+use raftsman_reconciler::queue::Outcome;
+use raftsman_reconciler::testing::Cluster;
+use raftsman_reconciler::{Action, ExecuteError, Now, Plan, WorkKey};
+use raftsman_reconciler::{Controller, Executor, Limits, Runner, ViewSource};
 use raftsman_state::Key;
 use raftsman_state::{Change, Op, Txn, View};
 use serde_json::json;
@@ -139,7 +139,7 @@ async fn slow_start_stops_at_the_first_rejection() {
     let execute = async |rejections, pods| {
         let api = FakeApi::new(with_set(pods), rejections);
         let key = api.with(|cluster| {
-            raftsman_controller::objects::keys(&cluster.view(), &raftsman_controller::objects::REPLICA_SETS).remove(0)
+            raftsman_reconciler::objects::keys(&cluster.view(), &raftsman_reconciler::objects::REPLICA_SETS).remove(0)
         });
         let plan = api.with(|cluster| {
             let now = cluster.now();
@@ -174,7 +174,7 @@ impl Controller for CopyController {
     }
 
     fn all_keys(&self, view: &View) -> Vec<WorkKey> {
-        raftsman_controller::objects::keys(view, &CONFIG_MAPS)
+        raftsman_reconciler::objects::keys(view, &CONFIG_MAPS)
     }
 
     fn plan(&self, view: &View, work_key: &WorkKey, _now: &Now) -> Plan {
@@ -235,7 +235,7 @@ impl Controller for PanickingController {
     }
 
     fn all_keys(&self, view: &View) -> Vec<WorkKey> {
-        raftsman_controller::objects::keys(view, &CONFIG_MAPS)
+        raftsman_reconciler::objects::keys(view, &CONFIG_MAPS)
     }
 
     fn plan(&self, view: &View, key: &WorkKey, _now: &Now) -> Plan {
@@ -296,7 +296,7 @@ async fn nothing_is_created_in_a_terminating_namespace() {
     let (cancel, task) = api.runner(vec![Arc::new(ReplicasController::replica_sets())]);
     // The ReplicaSet's status is still written.
     api.wait_until(|cluster| {
-        cluster.json(&Key::new(&raftsman_controller::objects::REPLICA_SETS, "x", "web"))["status"].is_object()
+        cluster.json(&Key::new(&raftsman_reconciler::objects::REPLICA_SETS, "x", "web"))["status"].is_object()
     })
     .await;
 

@@ -3,7 +3,7 @@
 use crate::stateful_set::StatefulSetController;
 use crate::stateful_set::fixture::{Fixture, pod_key, web};
 use raftsman_apimachinery::value::{At, set};
-use raftsman_controller::objects::{CLAIMS, CONTROLLER_REVISIONS, PODS};
+use raftsman_reconciler::objects::{CLAIMS, CONTROLLER_REVISIONS, PODS};
 use raftsman_state::Key;
 use serde_json::{Value, json};
 

@@ -7,7 +7,7 @@ use super::fixture::{Fixture, pod_key, web};
 use super::*;
 use crate::fixtures::pod_gc;
 use raftsman_apimachinery::value::{At, set};
-use raftsman_controller::objects::{EVENTS, NODES};
+use raftsman_reconciler::objects::{EVENTS, NODES};
 use serde_json::json;
 use std::collections::BTreeSet;
 
@@ -280,7 +280,7 @@ fn rejection_is_reported_as_an_event() {
     fixture.settle();
 
     let mut now = fixture.cluster.now();
-    now.failure = Some(Arc::new(raftsman_controller::Failure { verb: "create", message: "quota exceeded".into() }));
+    now.failure = Some(Arc::new(raftsman_reconciler::Failure { verb: "create", message: "quota exceeded".into() }));
     let plan = StatefulSetController.plan(&fixture.cluster.view(), &fixture.key, &now);
     assert!(plan.to_string().contains("Warning FailedCreate: create failed error: quota exceeded"), "{plan}");
 

@@ -3,8 +3,8 @@ use crate::volumes::{AttachDetachController, EphemeralVolumeController, Persiste
 use raftsman_api::fencing::{FENCED_VOLUMES_ANNOTATION, VOLUME_FENCING_ANNOTATION, WITNESSES_ANNOTATION};
 use raftsman_api::volumes::SCRUBBED_BY;
 use raftsman_apimachinery::value::{At, set};
-use raftsman_controller::objects::{ATTACHMENTS, CLAIMS, NODES, PODS, VOLUMES};
-use raftsman_controller::testing::Cluster;
+use raftsman_reconciler::objects::{ATTACHMENTS, CLAIMS, NODES, PODS, VOLUMES};
+use raftsman_reconciler::testing::Cluster;
 use raftsman_state::Key;
 use serde_json::{Value, json};
 use std::sync::Arc;

@@ -5,8 +5,8 @@ use crate::volumes::*;
 use raftsman_api::orphans::{OrphanedPod, Orphans, REMOVE_PODS_ANNOTATION, REPORT_ANNOTATION};
 use raftsman_api::volumes::{DELETE_ORDER, DELETES_ON_ORDER, LOCAL_PATH, PROVISIONED_BY, SCRUBBED_BY};
 use raftsman_apimachinery::value::{At, set};
-use raftsman_controller::objects::NAMESPACES;
-use raftsman_controller::testing::Cluster;
+use raftsman_reconciler::objects::NAMESPACES;
+use raftsman_reconciler::testing::Cluster;
 use raftsman_state::{Op, Txn};
 use serde_json::{Value, json};
 

@@ -8,9 +8,9 @@ use crate::model::{GROUP, NAMESPACE, VERSION};
 use raftsman_api::placement::TEMPLATE_LABEL;
 use raftsman_apimachinery::time::format_seconds;
 use raftsman_apimachinery::value::{At, push, set};
-use raftsman_controller::objects::{CONFIG_MAPS, DEPLOYMENTS, NAMESPACES, SECRETS};
-use raftsman_controller::testing::Cluster;
-use raftsman_controller::{Action, Failure, Now, Propagation};
+use raftsman_reconciler::objects::{CONFIG_MAPS, DEPLOYMENTS, NAMESPACES, SECRETS};
+use raftsman_reconciler::testing::Cluster;
+use raftsman_reconciler::{Action, Failure, Now, Propagation};
 use raftsman_state::Key;
 use serde_json::json;
 

@@ -3,7 +3,7 @@ use super::{MEMBERS, settings};
 use crate::placement::history::HistoryController;
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::{At, set};
-use raftsman_controller::objects::{REPLICA_SETS, keys};
+use raftsman_reconciler::objects::{REPLICA_SETS, keys};
 use serde_json::{Value, json};
 
 fn progressing(world: &World) -> Value {

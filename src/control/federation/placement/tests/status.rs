@@ -5,8 +5,8 @@ use crate::placement::summary::SummaryController;
 use crate::placement::work::{BOUND_COUNT, work_key, work_name};
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::{At, set};
-use raftsman_controller::Controller as _;
-use raftsman_controller::testing::Cluster;
+use raftsman_reconciler::Controller as _;
+use raftsman_reconciler::testing::Cluster;
 use raftsman_state::Key;
 use serde_json::{Value, json};
 

@@ -7,9 +7,9 @@ use crate::placement::Operation;
 use crate::placement::work::{work_key, work_name};
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::{At, copy, set};
-use raftsman_controller::objects::DEPLOYMENTS;
-use raftsman_controller::templates::MIN_REPLICAS_ANNOTATION;
-use raftsman_controller::testing::Cluster;
+use raftsman_reconciler::objects::DEPLOYMENTS;
+use raftsman_reconciler::templates::MIN_REPLICAS_ANNOTATION;
+use raftsman_reconciler::testing::Cluster;
 use raftsman_state::Key;
 use serde_json::{Value, json};
 

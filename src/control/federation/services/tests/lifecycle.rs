@@ -3,7 +3,7 @@
 use super::*;
 use crate::membership::PEER_REPORTS;
 use raftsman_api::placement::TEMPLATE_LABEL;
-use raftsman_controller::{Action, Controller, Failure};
+use raftsman_reconciler::{Action, Controller, Failure};
 use std::sync::Arc;
 
 #[test]

@@ -13,8 +13,8 @@ use ipnet::IpNet;
 use raftsman_api::clusterset::derived_name;
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::{At, set};
-use raftsman_controller::objects::{ENDPOINT_SLICES, SERVICES};
-use raftsman_controller::testing::Cluster;
+use raftsman_reconciler::objects::{ENDPOINT_SLICES, SERVICES};
+use raftsman_reconciler::testing::Cluster;
 use raftsman_state::{Key, Resource};
 use serde_json::{Value, json};
 

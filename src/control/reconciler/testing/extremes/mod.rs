@@ -6,7 +6,7 @@ mod system_objects;
 
 use super::Cluster;
 use crate::{Action, Plan};
-use raftsman_registry::registry;
+use raftsman_resources::registry;
 use raftsman_util::splitmix::SplitMix64;
 use serde_json::{Value, json};
 

@@ -7,7 +7,7 @@ use crate::{Index, PodInfo};
 use k8s_openapi::api::apps::v1::{ReplicaSet, StatefulSet};
 use k8s_openapi::api::core::v1::{ReplicationController, TopologySpreadConstraint};
 use raftsman_apimachinery::selector::Selector;
-use raftsman_controller::{controller_of, objects};
+use raftsman_reconciler::{controller_of, objects};
 use std::collections::BTreeMap;
 
 /// The default constraints for a pod; empty if no Service or workload selects it.

@@ -5,9 +5,9 @@ use crate::cycle_state::CycleState;
 use crate::extender::ExtenderInput;
 use crate::{Scheduler, SchedulerDriver, plugins, testing};
 use k8s_openapi::api::core::v1::Pod;
-use raftsman_controller::testing::extremes;
-use raftsman_controller::{Controller, objects, pods};
 use raftsman_decode::decoded;
+use raftsman_reconciler::testing::extremes;
+use raftsman_reconciler::{Controller, objects, pods};
 
 #[test]
 fn no_plugin_overflows_and_plan_size_is_bounded() {

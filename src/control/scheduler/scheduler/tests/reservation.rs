@@ -3,7 +3,7 @@
 use crate::SchedulerDriver;
 use crate::testing::{cluster, node, outcome, pod};
 use raftsman_apimachinery::value::At;
-use raftsman_controller::objects;
+use raftsman_reconciler::objects;
 use raftsman_state::Key;
 use serde_json::{Value, json};
 

@@ -5,7 +5,7 @@ use super::PodProfile;
 use crate::api::{node, pod};
 use anyhow::Context;
 use raftsman_apimachinery::meta;
-use raftsman_controller::{Action, Controller, Now, objects};
+use raftsman_reconciler::{Action, Controller, Now, objects};
 use raftsman_scheduler::SchedulerDriver;
 use raftsman_state::Key;
 use raftsman_state::{Body, Meta, Op, Resource, State, Txn};

@@ -108,7 +108,7 @@ fn one_port_for_two_protocols_can_be_applied_again_and_reduced() {
     let last = service(&[&udp, &tcp]);
     let live = service(&[&udp, &tcp, &metrics]);
 
-    let definitions = raftsman_registry::registry::definitions();
+    let definitions = raftsman_resources::registry::definitions();
     let service_shape = shape("", "v1", "Service").unwrap();
     let applied = |desired: &Value| {
         let patch = three_way(&last, &live, desired, Some(service_shape));

@@ -6,8 +6,8 @@ use raftsman_apimachinery::meta;
 use raftsman_apimachinery::quantity::Quantity;
 use raftsman_apimachinery::selector::Selector;
 use raftsman_apimachinery::value::At;
-use raftsman_registry::pod_security::{Level, LevelVersion, violations};
-use raftsman_registry::quota::{claims_of_class, default_priority, foreign_affinity_terms, names_priority_class};
+use raftsman_resources::pod_security::{Level, LevelVersion, violations};
+use raftsman_resources::quota::{claims_of_class, default_priority, foreign_affinity_terms, names_priority_class};
 use serde_json::Value;
 
 /// From this cluster level on, all masters enforce the label.

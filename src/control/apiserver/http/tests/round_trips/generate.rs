@@ -2,7 +2,7 @@
 
 use raftsman_apimachinery::schema::{Field, Shape};
 use raftsman_apimachinery::value::At;
-use raftsman_registry::registry;
+use raftsman_resources::registry;
 use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;

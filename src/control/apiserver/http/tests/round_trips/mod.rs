@@ -6,8 +6,8 @@ mod prune;
 
 use crate::http::client::{Client, TestResponse, client};
 use raftsman_apimachinery::value::{At, remove};
-use raftsman_registry::kind::Subresource;
-use raftsman_registry::{cbor, protobuf, registry};
+use raftsman_resources::kind::Subresource;
+use raftsman_resources::{cbor, protobuf, registry};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use serde_json::{Value, json};
