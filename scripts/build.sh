@@ -61,8 +61,8 @@ if [ $build = optimized ]; then
   directory+=/release
   linkage=${linkage:-static}
 else
-  cargo_flags+=(--features "$test_features")
-  directory+=/debug
+  cargo_flags+=(--profile trial --features "$test_features")
+  directory+=/trial
   linkage=${linkage:-dynamic}
 fi
 
@@ -89,7 +89,7 @@ if [ "$linkage" = static ]; then
   if is_cross_build; then cargo_flags+=("${cross_link_flags[@]}"); fi
 fi
 
-invalidate_other_checkout
+use_script_settings
 cargo rustc --locked --package raftsman --bin raftsman "${cargo_flags[@]}" || fail "the build failed; see the output above"
 
 # Cargo gives both links the same name.

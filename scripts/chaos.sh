@@ -29,17 +29,17 @@ install_packages "${build_packages[@]}"
 install_rust
 use_rocksdb trial
 # Built as up.sh builds it, so that nothing is compiled twice.
-invalidate_other_checkout
-cargo build --locked --workspace --features "$test_features"
+use_script_settings
+cargo build --locked --profile trial --workspace --features "$test_features"
 if [ "$1" = --sim ]; then
   shift
-  exec "$CARGO_TARGET_DIR/debug/raftsman-sim" "$@"
+  exec "$CARGO_TARGET_DIR/trial/raftsman-sim" "$@"
 fi
 install_packages "${chaos_packages[@]}"
 install_kubectl || { echo "chaos.sh: kubectl is missing: one of the workloads requires it" >&2; exit 1; }
 images=${RAFTSMAN_IMAGES:-$HOME/.cache/raftsman/images}
 [ -f "$images/busybox.tar" ] || scripts/images.sh "$images"
-export RAFTSMAN=${RAFTSMAN:-$CARGO_TARGET_DIR/debug/raftsman} RAFTSMAN_IMAGES=$images
+export RAFTSMAN=${RAFTSMAN:-$CARGO_TARGET_DIR/trial/raftsman} RAFTSMAN_IMAGES=$images
 
 isolate=("$PWD/scripts/isolate.sh")
 previous=
@@ -54,4 +54,4 @@ for argument in "$@"; do
   previous=$argument
 done
 cd "$here"
-exec "${isolate[@]}" "$CARGO_TARGET_DIR/debug/raftsman-chaos" "$@"
+exec "${isolate[@]}" "$CARGO_TARGET_DIR/trial/raftsman-chaos" "$@"

@@ -30,8 +30,8 @@ cp ../../Cargo.lock .
 host=$(rustc -vV | sed -n 's/^host: //p')
 build=${FUZZ_TARGET_DIR:-$HOME/.cache/raftsman/fuzz}
 coverage=(-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-{level=4,inline-8bit-counters,pc-table,trace-compares})
-# With --target, build scripts and macros are not instrumented. CXX compiles libFuzzer, and overrides the workspace's clang++.
-CXX=g++ RUSTFLAGS="${coverage[*]} -Coverflow-checks=on" cargo build --release --target "$host" --target-dir "$build" "${targets[@]/#/--bin=}"
+# With --target, build scripts and macros are not instrumented.
+RUSTFLAGS="${coverage[*]} -Coverflow-checks=on" cargo build --release --target "$host" --target-dir "$build" "${targets[@]/#/--bin=}"
 
 failed=()
 for target in "${targets[@]}"; do

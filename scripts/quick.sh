@@ -75,8 +75,8 @@ install_rust clippy rustfmt || fail "Rust $minimum_rust or later is required: se
 install_nextest || fail "cargo-nextest is required: see https://nexte.st"
 use_rocksdb trial || fail "failed to build RocksDB; see the output above"
 
-invalidate_other_checkout
+use_script_settings
 cargo fmt --check "${selection[@]}"
-cargo nextest run --locked --no-run "${selection[@]}" "${!targets[@]}"
-scripts/isolate.sh cargo nextest run --locked --no-fail-fast --no-tests=pass "${selection[@]}" "${!targets[@]}"
-cargo clippy --locked --profile test "${selection[@]}" "${!targets[@]}" -- -D warnings
+cargo nextest run --locked --cargo-profile trial --no-run "${selection[@]}" "${!targets[@]}"
+scripts/isolate.sh cargo nextest run --locked --cargo-profile trial --no-fail-fast --no-tests=pass "${selection[@]}" "${!targets[@]}"
+cargo clippy --locked --profile trial "${selection[@]}" --tests -- -D warnings

@@ -9,15 +9,17 @@ PATH=$HOME/.cargo/bin:$PATH
 # shellcheck disable=SC2034
 test_features=raftsman-client/testing,raftsman-reconciler/testing,raftsman-network/testing,raftsman-node/testing,raftsman-store/sim
 
-# Checkouts share the target directory, and Cargo compares only file times. It would reuse the crates of another checkout, which
-# may be at another commit, and whose paths are compiled into the tests. Call this from the checkout's root.
-invalidate_other_checkout() {
-  local record=$CARGO_TARGET_DIR/checkout
-  [ "$(cat "$record" 2>/dev/null)" != "$(pwd -P)" ] || return 0
+# Sets what the scripts' builds have and plain Cargo lacks. Call this from the checkout's root.
+use_script_settings() {
+  # mold links the binary in a second.
+  export CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_RUSTFLAGS='-C link-arg=-fuse-ld=mold'
+  export CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_RUSTFLAGS='-C link-arg=-fuse-ld=mold'
 
-  mkdir -p "$CARGO_TARGET_DIR"
-  rm -rf "$CARGO_TARGET_DIR"/{,*/}{debug,release}/.fingerprint/raftsman-*
-  pwd -P >"$record"
+  # Checkouts share the target directory, and Cargo compares only file times. It would reuse the crates of another checkout, which
+  # may be at another commit, and whose paths are compiled into the tests. A wrapper's path is part of the name of each artifact
+  # of the workspace, so each checkout gets its own. Clippy replaces the wrapper, but runs again when its directory changes.
+  CLIPPY_CONF_DIR=$(pwd -P)
+  export CLIPPY_CONF_DIR RUSTC_WORKSPACE_WRAPPER=$CLIPPY_CONF_DIR/scripts/rustc_wrapper.sh
 }
 
 rust_is_new_enough() {

@@ -98,8 +98,7 @@ if [ -z "$build" ]; then
   installed_version=$("$installed" --version 2>/dev/null) || installed_version=
 
   case $installed_version in
-  # Release 0.1.0 does not report its build, and this script has always replaced it.
-  '' | *[+.]trial | *' 0.1.0') build=trial ;;
+  '' | *[+.]trial) build=trial ;;
   *) build=none binary=$installed ;;
   esac
 fi
@@ -123,7 +122,7 @@ room() {
   while [ ! -d "$there" ]; do there=$(dirname "$there"); done
   df -Pm "$there" | awk 'NR == 2 { print $4 }'
 }
-profile=debug
+profile=trial
 build_flags=()
 if [ "$build" = optimized ]; then profile=release build_flags=(--optimized); fi
 [ "$build" = none ] || [ -x "$CARGO_TARGET_DIR/$profile/raftsman" ] || [ "$(room "$CARGO_TARGET_DIR")" -ge 8192 ] || fail "insufficient disk space: the build requires 8192 MiB, $CARGO_TARGET_DIR has $(room "$CARGO_TARGET_DIR"); set CARGO_TARGET_DIR to a directory with more free space"

@@ -33,4 +33,4 @@ else
   skip "dashboard: npm and Node.js 20 or later are required"
 fi
 
-check clippy cargo clippy --locked --workspace --all-targets -- -D warnings
+check clippy cargo clippy --locked --profile trial --workspace --all-targets -- -D warnings

@@ -6,7 +6,8 @@ set -euo pipefail
 . scripts/test/common.sh
 
 status=0
-cargo nextest run --locked --workspace --profile short --no-fail-fast --color never "$@" 2>&1 | tee "$STAGE_DIR/log" || status=$?
+cargo nextest run --locked --cargo-profile trial --workspace --profile short --no-fail-fast --color never "$@" 2>&1 |
+  tee "$STAGE_DIR/log" || status=$?
 
 # The summary's skipped tests are the other stage's, and benchmarks.
 summary=$(grep -aE '^ +Summary \[' "$STAGE_DIR/log" | tail -n 1) || fail "nextest printed no summary"

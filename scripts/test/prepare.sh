@@ -101,11 +101,12 @@ build_binaries() {
   use_rocksdb trial || fail "failed to build RocksDB; see the output above"
   # Includes the crates that only `cargo metadata` reads, which nextest runs.
   cargo fetch --locked
-  invalidate_other_checkout
-  cargo build --locked --workspace "${targets[@]}" --features "$test_features" || fail "the build failed; see the output above"
+  use_script_settings
+  cargo build --locked --profile trial --workspace "${targets[@]}" --features "$test_features" ||
+    fail "the build failed; see the output above"
 
-  export RAFTSMAN=${RAFTSMAN:-$CARGO_TARGET_DIR/debug/raftsman}
-  PATH=$CARGO_TARGET_DIR/debug:$PATH
+  export RAFTSMAN=${RAFTSMAN:-$CARGO_TARGET_DIR/trial/raftsman}
+  PATH=$CARGO_TARGET_DIR/trial:$PATH
   echo "testing $("$RAFTSMAN" --version) at $RAFTSMAN"
 }
 

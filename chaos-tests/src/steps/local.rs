@@ -107,8 +107,8 @@ pub fn preflight_errors(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let dir = scratch.path();
     std::fs::set_permissions(dir, std::fs::Permissions::from_mode(0o755))?;
     // Copy the binary to where another user can run it and where up.sh finds it already built.
-    let binary = dir.join("target/debug/raftsman");
-    std::fs::create_dir_all(dir.join("target/debug"))?;
+    let binary = dir.join("target/trial/raftsman");
+    std::fs::create_dir_all(dir.join("target/trial"))?;
     std::fs::copy(binary_path(c)?, &binary)?;
     let up = copy_scripts(dir)?;
     let binary = binary.as_os_str();
