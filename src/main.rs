@@ -7,6 +7,7 @@
 mod program;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use program::process::{VERSION, block_on, install_tls, report_error, warn_if_heap_is_not_purged};
 use program::{any_cluster, api_only, envtest, logging, master_process, recovery, serve};
 use raftsman_client::connect::single_server_client;
 use raftsman_local::command as local;
@@ -18,9 +19,6 @@ use std::process::ExitCode;
 /// fragmentation when threads come and go.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
-
-/// Set by `build.rs`.
-const VERSION: &str = env!("BUILD_VERSION");
 
 /// Kubernetes in one binary, highly available from the inside.
 #[derive(Parser)]
@@ -212,18 +210,6 @@ fn main() -> ExitCode {
     result.unwrap_or_else(|error| report_error(&error))
 }
 
-/// A process that keeps freed memory still works, so this does not stop it from starting.
-fn warn_if_heap_is_not_purged(result: std::io::Result<()>) {
-    if let Err(error) = result {
-        tracing::warn!(%error, "failed to configure the allocator; freed memory may stay resident");
-    }
-}
-
-fn report_error(error: &anyhow::Error) -> ExitCode {
-    eprintln!("error: {}", raftsman_client::output::format_error(error));
-    ExitCode::FAILURE
-}
-
 /// Parses the command line. Like kubectl, accepts flags before the verb and explicit booleans such as `--force=false`.
 fn parse(args: Vec<String>) -> Result<CommandLine, clap::Error> {
     let args = raftsman_cli::flags::move_leading_flags(args, &command_line());
@@ -240,23 +226,12 @@ fn parse(args: Vec<String>) -> Result<CommandLine, clap::Error> {
     })
 }
 
-fn block_on(work: impl Future<Output = anyhow::Result<ExitCode>>) -> anyhow::Result<ExitCode> {
-    install_tls()?;
-    tokio::runtime::Builder::new_multi_thread().enable_all().build()?.block_on(work)
-}
-
 /// Runs on one thread because it shares the CPUs with the system under test. A store starts its own threads.
 fn bench(command: raftsman_bench::Command) -> anyhow::Result<ExitCode> {
     install_tls()?;
     raftsman_sys::purge_heap_in_background()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(raftsman_bench::run(command))
-}
-
-fn install_tls() -> anyhow::Result<()> {
-    let provider = rustls::crypto::CryptoProvider::clone(&raftsman_util::tls::provider());
-    anyhow::ensure!(provider.install_default().is_ok(), "a TLS provider is already installed");
-    Ok(())
 }
 
 #[cfg(test)]

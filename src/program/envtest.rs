@@ -2,6 +2,7 @@
 //! those names to this binary.
 
 use super::api_only::{network_with, print_export, serve};
+use super::process::{VERSION, block_on};
 use anyhow::{Context as _, bail, ensure};
 use clap::{Args, Parser};
 use ipnet::IpNet;
@@ -93,7 +94,7 @@ fn replace_link(target: &Path, link: &Path) -> io::Result<()> {
 /// Runs as one of envtest's programs, if the binary was started under its name.
 pub fn run_if_linked(args: &[String]) -> Option<anyhow::Result<ExitCode>> {
     match Path::new(args.first()?).file_name()?.to_str()? {
-        API_SERVER => Some(crate::block_on(run_api_server(ApiServerFlags::parse_from(args)))),
+        API_SERVER => Some(block_on(run_api_server(ApiServerFlags::parse_from(args)))),
         ETCD => Some(run_etcd(args)),
         _ => None,
     }
@@ -101,7 +102,7 @@ pub fn run_if_linked(args: &[String]) -> Option<anyhow::Result<ExitCode>> {
 
 /// raftsman in place of envtest's kube-apiserver. Objects are kept in memory.
 #[derive(Parser)]
-#[command(name = API_SERVER, version = crate::VERSION, args_override_self = true)]
+#[command(name = API_SERVER, version = VERSION, args_override_self = true)]
 struct ApiServerFlags {
     #[arg(long, default_value = "127.0.0.1")]
     bind_address: IpAddr,

@@ -6,7 +6,7 @@
 //! The child's standard input is a socket: the child reports its start or its error there, and stops when the agent
 //! closes it. The child never outlives the agent, so the unit and the pid file still describe the whole host.
 
-use super::serve::{EXIT_INVALID_CONFIG, Failure};
+use super::failure::{EXIT_INVALID_CONFIG, Failure};
 use anyhow::Context;
 use nix::sys::prctl;
 use nix::sys::signal::Signal;

@@ -3,11 +3,15 @@
 pub mod any_cluster;
 pub mod api_only;
 pub mod envtest;
+mod failure;
 pub mod logging;
 pub mod master_process;
+pub mod process;
 pub mod recovery;
 pub mod serve;
 mod systemd;
 
+#[cfg(test)]
+mod layer_tests;
 #[cfg(test)]
 mod manual_tests;

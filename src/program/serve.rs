@@ -1,25 +1,23 @@
 //! `raftsman serve`: runs a host's roles. With both roles, the master is a [child process](super::master_process).
 
+use super::failure::{EXIT_INVALID_CONFIG, Failure};
 use super::logging;
 use super::master_process::{self, AgentLink, MasterEvent};
+use super::process::{install_tls, report_error, warn_if_heap_is_not_purged};
 use super::systemd::{Notifier, RoleStatus};
-use crate::{install_tls, report_error, warn_if_heap_is_not_purged};
 use anyhow::Context;
 use nix::sys::stat::{Mode, umask};
 use raftsman_cli::data_dir::DataDir;
 use raftsman_cli::join::JoinOptions;
-use raftsman_config::{ConfigFileError, HostConfig, Role};
+use raftsman_config::{HostConfig, Role};
 use raftsman_logs::host::HostLogs;
-use raftsman_master::MasterError;
-use raftsman_node::{Agent, AgentError, AgentEvent};
+use raftsman_node::{Agent, AgentEvent};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// `EX_CONFIG` of sysexits.h. The systemd unit names it in `RestartPreventExitStatus`.
-pub const EXIT_INVALID_CONFIG: u8 = 78;
 /// The unit's `TimeoutStopSec`, which the master still needs after the pods have stopped.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long an idle thread of a master's blocking pool lives. Tokio uses idle threads in turn, so with its default of 10 s,
@@ -28,45 +26,6 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The quota monitor's poll is more frequent, so one thread remains: with an empty pool, `spawn_blocking` panics if the
 /// machine has run out of PIDs.
 const BLOCKING_THREAD_KEEP_ALIVE: Duration = Duration::from_millis(1500);
-
-/// Why the host stopped.
-#[derive(Debug)]
-pub enum Failure {
-    /// Every restart would fail in the same way until someone corrects the configuration.
-    InvalidConfig(anyhow::Error),
-    /// The cause may go away: an address that is not assigned yet, a port in use, a full disk. So may a missing
-    /// file, such as a key on a file system that is mounted late.
-    Other(anyhow::Error),
-}
-
-impl From<anyhow::Error> for Failure {
-    fn from(error: anyhow::Error) -> Self {
-        Self::Other(error)
-    }
-}
-
-impl Failure {
-    fn of_config(error: anyhow::Error) -> Self {
-        match error.downcast_ref::<ConfigFileError>() {
-            Some(ConfigFileError::Io(_)) => Self::Other(error),
-            _ => Self::InvalidConfig(error),
-        }
-    }
-
-    fn of_master(error: MasterError) -> Self {
-        match error {
-            MasterError::Config(_) => Self::InvalidConfig(error.into()),
-            _ => Self::Other(error.into()),
-        }
-    }
-
-    fn of_agent(error: AgentError) -> Self {
-        match error {
-            AgentError::Config(_) => Self::InvalidConfig(error.into()),
-            _ => Self::Other(error.into()),
-        }
-    }
-}
 
 /// Runs the host's roles until SIGTERM or SIGINT.
 pub fn run(config: Option<PathBuf>, level_at_most: Option<u32>, join: &JoinOptions) -> anyhow::Result<ExitCode> {
