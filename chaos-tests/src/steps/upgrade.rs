@@ -21,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const NODE: &str = "n1";
 
 /// The feature level that the binary under test supports.
-const FEATURE_LEVEL: u64 = 4;
+const FEATURE_LEVEL: u64 = 5;
 
 /// Upgrades from a binary with an older version and feature level to the one under test.
 pub fn all_hosts(c: &Cluster, measurements: &mut Measurements) -> Result<()> {

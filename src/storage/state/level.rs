@@ -9,7 +9,13 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 
 /// The feature level of this binary.
-pub const LEVEL: u32 = 4;
+pub const LEVEL: u32 = 5;
+
+/// The lowest level of a binary that can run in one cluster with this one. Stored data of any level still opens.
+pub const OLDEST_PEER: u32 = 4;
+
+/// The release whose level is [`OLDEST_PEER`].
+pub const OLDEST_PEER_RELEASE: &str = "0.2.0";
 
 /// From this level on, members' disks hold encrypted records, which older binaries cannot read.
 pub const ENCRYPTION: u32 = 2;
