@@ -31,6 +31,7 @@ pub mod pod;
 mod pod_state;
 pub mod propagation;
 pub mod references;
+pub mod release;
 pub mod simulation;
 pub mod taints;
 pub mod tenant;
