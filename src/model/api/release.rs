@@ -27,21 +27,33 @@ pub enum OutsideWindow {
     LevelTooLow { host: String, level: u32 },
 }
 
-/// Whether a host that reports `version` is older than [`OLDEST_RELEASE`].
-///
-/// Accepts raftsman's own version (`0.2.0+1a2b3c4d`, `v0.2.0`, `raftsman 0.2.0`) and the Kubernetes version of an API
-/// server or Node (`v1.36.0+raftsman.0.2.0`). Text without a version, such as that of a Node which no agent has
-/// registered, is not too old.
-pub fn is_too_old(version: &str) -> bool {
-    parse(version).is_some_and(|release| Some(release) < parse(OLDEST_RELEASE))
+/// A release, without its patch version and build: neither changes behaviour that an upgrade has to consider.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Release {
+    major: u32,
+    minor: u32,
 }
 
-/// Returns the major and minor version.
-fn parse(version: &str) -> Option<(u32, u32)> {
-    let own = version.rsplit_once("raftsman").map_or(version, |(_, own)| own);
-    let mut numbers = own.trim_start_matches([' ', '.', '-', 'v']).split('.');
+impl Release {
+    /// Accepts raftsman's own version (`0.2.0+1a2b3c4d`, `v0.2.0`, `raftsman 0.2.0`), a Node's runtime version
+    /// (`raftsman://0.2.0`) and the Kubernetes version of an API server or Node (`v1.36.0+raftsman.0.2.0`).
+    pub fn parse(version: &str) -> Option<Self> {
+        let own = version.rsplit_once("raftsman").map_or(version, |(_, own)| own);
+        let mut numbers = own.trim_start_matches([' ', '.', '-', 'v', ':', '/']).split('.');
 
-    Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
+        Some(Self { major: numbers.next()?.parse().ok()?, minor: numbers.next()?.parse().ok()? })
+    }
+}
+
+/// Whether `version` names an earlier release than `other`. Text without a version, such as that of a Node which no
+/// agent has registered, is neither earlier nor later.
+pub fn is_before(version: &str, other: &str) -> bool {
+    Release::parse(version).zip(Release::parse(other)).is_some_and(|(release, other)| release < other)
+}
+
+/// Whether a host that reports `version` is older than [`OLDEST_RELEASE`].
+pub fn is_too_old(version: &str) -> bool {
+    is_before(version, OLDEST_RELEASE)
 }
 
 #[cfg(test)]
@@ -50,7 +62,7 @@ mod tests {
 
     #[test]
     fn only_releases_before_the_oldest_are_too_old() {
-        for version in ["0.1.0", "v0.1.0", "raftsman 0.1.0\n", "v1.36.0+raftsman.0.1.0"] {
+        for version in ["0.1.0", "v0.1.0", "raftsman 0.1.0\n", "raftsman://0.1.0", "v1.36.0+raftsman.0.1.0"] {
             assert!(is_too_old(version), "{version}");
         }
 
