@@ -9,7 +9,7 @@ use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::write::{Api, Caller, Target};
 use raftsman_config::{HostConfig, JoinRequest, JoinResponse, MasterAddress, Role};
 use raftsman_master_base::{host_of, parse_body, revocations};
-use raftsman_pki::{CertificateAuthority, HostProfile, Phase, csr_key_hash};
+use raftsman_pki::{CertificateAuthority, HostProfile, csr_key_hash};
 use raftsman_state::store::{MemberChange, Members};
 use raftsman_state::{Key, Resource, View};
 use raftsman_store::{last_member_id, was_removed};
@@ -55,10 +55,6 @@ impl JoinHandler {
                 "this master does not have the cluster's keys yet: {error}; try another master"
             ))
         })?;
-        // An older host would store only the new CA, and reject the hosts that have not switched yet.
-        if ca.bundle().position().phase == Phase::Switched {
-            return Err(Status::unavailable("the previous CA is being retired; finish with `raftsman pki retire-ca`"));
-        }
 
         let grant = self.bind_token(&view, &presented, request, &key).await?;
         let member = match request.role {
