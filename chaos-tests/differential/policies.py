@@ -49,8 +49,7 @@ def mutation(random: Random, plural: str) -> dict[str, Any]:
     value = random.choice(VALUES)
     condition = f"object.metadata.name != '{plural}' && " + random.choice(["has(object.spec)", f"has(object.spec.{field})"])
 
-    # In Kubernetes, an apply configuration cannot hold a null.
-    if random.random() < 0.5 and value != "null":
+    if random.random() < 0.5:
         return apply_configuration(f"{condition} ? Object{{spec: Object.spec{{{field}: {value}}}}} : Object{{}}")
 
     path = f"/spec/{field}" + random.choice(["", "", "", "/a", "/-"])
