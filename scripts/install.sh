@@ -123,13 +123,11 @@ put() {
   trap "rm -rf '$work'" EXIT
   [ -n "$from" ] || select_archive "$work"
   obtain "$work"
-  unit "$work" raftsman.service >"$work/unit" || fail "raftsman.service is missing: expected it in the archive or next to install.sh"
-  # `systemctl start` would wait forever for a binary that predates notifications.
-  grep -aq EXTEND_TIMEOUT_USEC "$work/raftsman" || sed -i 's/^Type=notify$/Type=exec/' "$work/unit"
+  for file in raftsman{,-routes}.service; do
+    unit "$work" "$file" >"$work/$file.adapted" || fail "$file is missing: expected it in the archive or next to install.sh"
+  done
   place "$work/raftsman" "$root$prefix/bin/raftsman" 0755
-  place "$work/unit" "$root$units/raftsman.service"
-  # Release 0.1.0 has no such unit.
-  if unit "$work" raftsman-routes.service >"$work/unit"; then place "$work/unit" "$root$units/raftsman-routes.service"; fi
+  for file in raftsman{,-routes}.service; do place "$work/$file.adapted" "$root$units/$file"; done
   # The previous version's notices do not describe this binary.
   for file in "${notices[@]}"; do
     if [ -f "$work/$file" ]; then place "$work/$file" "$root$documents/$file"; else rm -f "$root$documents/$file"; fi
@@ -138,11 +136,9 @@ put() {
     run_binary "$work/raftsman" completion "$shell" >"$work/completion"
     place "$work/completion" "$root${completions[$shell]}"
   done
-  # Versions before the manual pages have none.
   mkdir "$work/man"
-  if run_binary "$work/raftsman" manual-pages "$work/man" 2>/dev/null && [ -f "$work/man/raftsman.1" ]; then
-    for file in "$work"/man/*; do place "$file" "$root$manual/${file##*/}"; done
-  fi
+  run_binary "$work/raftsman" manual-pages "$work/man"
+  for file in "$work"/man/*; do [ ! -f "$file" ] || place "$file" "$root$manual/${file##*/}"; done
   managed || return 0
   systemctl daemon-reload
   systemctl enable --quiet raftsman

@@ -45,10 +45,9 @@ bare() {
 build=$("$program" --version | cut -d' ' -f2)
 if [[ $build == *trial ]]; then
   # Compressing and unpacking a trial build takes most of a minute, so the packages get a launcher for it. The version, manual
-  # pages and completions still come from the binary, and so does the string that install.sh looks for.
+  # pages and completions still come from the binary.
   gcc -x c -o "$work/raftsman" - <<END
 #include <unistd.h>
-const char notification[] = "$(grep -aoF -m 1 EXTEND_TIMEOUT_USEC "$program" | sed -n 1p)";
 int main(int count, char **arguments) { return execv("$(realpath "$program")", arguments); }
 END
 else
@@ -136,14 +135,10 @@ whole "$root" /usr/local /etc/systemd/system
 "$here/install.sh" --root "$root" --uninstall
 bare "$root" "$data"
 
-# A rollback to a binary that sends no notifications, with this version's unit.
-"$here/install.sh" --root "$work/rollback" /bin/true
-grep -qx Type=exec "$work/rollback/etc/systemd/system/raftsman.service" || fail "the unit would wait for an old binary forever"
-
-# The remaining sources and errors do not depend on the binary, so they use a small archive. Like release 0.1.0, it has no NOTICE.
+# The remaining sources and errors do not depend on the binary, so they use a small archive. It has no NOTICE.
 mkdir -p "$work/small/raftsman"
 cp /bin/true "$work/small/raftsman/raftsman"
-name=raftsman-0.1.0-linux-$architecture.tar.gz
+name=raftsman-1.2.3-linux-$architecture.tar.gz
 (cd "$work/small" && tar -czf "$name" raftsman && sha256sum "$name" | tee SHA256SUMS >"$name.sha256")
 
 # installs_small ARGUMENT...
