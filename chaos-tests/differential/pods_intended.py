@@ -4,24 +4,13 @@ import json
 import re
 from pathlib import Path
 
-from pod_images import CONFIGS, image_name
+from pod_images import image_name
 from pod_scenario import Object, Scenario
 
 OLDER_PEER = r"container \S+ user\.linux\.\w+|status\.(resources|allocatedResources)\..+"
 FURTHER_STATUS = r"container (\S+ \w+\.terminated\.signal|\S+ (resources|allocatedResources)\..+)"
 POD_FILES = r"mount /(etc/(hosts|hostname|resolv\.conf)|dev/(termination-log|shm)|var/run/secrets/.+|(mnt|tmp)/.+)"
 ATOMIC_VOLUMES = r"files (/mnt/(keys|downward|projected)|/run/secrets/.+)"
-
-
-def starts_only_on_raftsman(scenario: Scenario, expected: Object, actual: Object) -> bool:
-    if expected.get("container main state.waiting.reason") != "CreateContainerConfigError" or "container main containerID" not in actual:
-        return False
-
-    context = scenario.spec["securityContext"] | scenario.main["securityContext"]
-    has_named_user = scenario.main["image"] == image_name("named-user") and "runAsUser" not in context
-    has_missing_value = re.search(r"\$\((UNSET|EMPTY)\)", json.dumps(scenario.main["volumeMounts"]))
-
-    return bool(has_missing_value or has_named_user and context.get("runAsNonRoot"))
 
 
 def is_state_of_removed_instance(key: str, expected: Object) -> bool:
@@ -50,18 +39,6 @@ def without_restrictions(mount: str) -> str:
     return re.sub(",no(suid|dev|exec)", "", mount)
 
 
-def without_owner(file: str) -> str:
-    return re.sub(r"\d+:\d+", "", file)
-
-
-def is_created_working_dir(key: str, scenario: Scenario) -> bool:
-    image_dirs = {image_name(variant): config.get("WorkingDir") for variant, config in CONFIGS.items()}
-    directory = scenario.main.get("workingDir") or image_dirs.get(scenario.main["image"]) or ""
-
-    is_created = directory in ("/new/directory", "/mnt/empty/new", "/not/in/image")
-    return is_created and (key == "files ." or f"{directory}/".startswith(key.removeprefix("files ") + "/"))
-
-
 def view_reason(key: str, theirs: str, ours: str, scenario: Scenario) -> str | None:
     """For a value of the report that both have."""
     if re.fullmatch(POD_FILES, key) and without_restrictions(ours) == theirs:
@@ -72,8 +49,6 @@ def view_reason(key: str, theirs: str, ours: str, scenario: Scenario) -> str | N
         return "a downward API volume is on disk"
     if re.fullmatch(r"stream \d|files /dev/(console|pts/0)", key) and re.sub(r":\d+", "", theirs) == re.sub(r":\d+", "", ours):
         return "the standard streams belong to the container's group"
-    if is_created_working_dir(key, scenario) and without_owner(theirs) == without_owner(ours):
-        return "a working directory that is created belongs to the container's user"
     if key.startswith("process Cap") and "CAP_" in json.dumps(scenario.main["securityContext"]):
         return "a capability may have the prefix CAP_"
     if key in ("process Gid", "process Groups") and has_group_from_image(scenario):
@@ -91,8 +66,6 @@ def intended_reason(key: str, expected: Object, actual: Object, scenario: Scenar
     theirs = expected.get(key)
     ours = actual.get(key)
 
-    if starts_only_on_raftsman(scenario, expected, actual):
-        return "an empty variable in subPathExpr, or runAsNonRoot with a named user, does not keep a container from starting"
     if needs_missing_capability(scenario, actual):
         return "adding ALL capabilities fails on a host that lacks one"
     if theirs is None and re.fullmatch(OLDER_PEER, key):

@@ -99,19 +99,18 @@ pub(crate) fn exclusive_volume(declared: &ApiVolume, pod: &Pod, cache: &ObjectCa
 
 /// A raw block volume belongs in `volumeDevices`, any other in `volumeMounts`. The message is the kubelet's.
 ///
-/// Earlier versions mounted the device node of a raw block volume. That stays possible for a pod that has run, and for a
-/// privileged container, which can open the device.
+/// A pod that has started is exempt. Its volumes are set up again after each restart of the agent, and a failure would keep
+/// its containers from restarting. Release 0.2.0 started privileged containers that mount a raw block volume.
 fn check_volume_mode(name: &str, pod: &Pod, block: bool) -> Result<(), VolumeError> {
     let has_run = pod.status.as_ref().is_some_and(|status| {
-        let mut containers = status.container_statuses.iter().flatten();
+        let mut containers = status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
         status.phase.as_deref() == Some("Running") || containers.any(|container| container.container_id.is_some())
     });
     let Some(spec) = pod.spec.as_ref().filter(|_| !has_run) else { return Ok(()) };
 
     let is_misplaced = |container: &Container| {
         if block {
-            let privileged = container.security_context.as_ref().and_then(|security| security.privileged);
-            privileged != Some(true) && container.volume_mounts.iter().flatten().any(|mount| mount.name == name)
+            container.volume_mounts.iter().flatten().any(|mount| mount.name == name)
         } else {
             container.volume_devices.iter().flatten().any(|device| device.name == name)
         }
@@ -230,4 +229,28 @@ pub(crate) fn csi_volumes(pod: &Pod, cache: &ObjectCache) -> Vec<CsiVolume> {
     });
 
     claimed.chain(inline).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn only_a_started_pod_may_mount_a_block_volume() {
+        let check = |status: serde_json::Value| {
+            let mounts = json!([{ "name": "d", "mountPath": "/d" }]);
+            let container = json!({ "name": "c", "securityContext": { "privileged": true }, "volumeMounts": mounts });
+            let pod = json!({ "spec": { "containers": [container] }, "status": status });
+
+            check_volume_mode("d", &serde_json::from_value(pod).unwrap(), true).map_err(|error| error.to_string())
+        };
+
+        let error = check(json!({ "phase": "Pending" })).unwrap_err();
+        assert_eq!(error, "volume d has volumeMode Block, but is specified in volumeMounts");
+
+        let init = json!([{ "name": "init", "containerID": "raftsman://1" }]);
+        assert_eq!(check(json!({ "phase": "Pending", "initContainerStatuses": init })), Ok(()));
+        assert_eq!(check(json!({ "phase": "Running" })), Ok(()));
+    }
 }

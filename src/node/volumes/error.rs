@@ -99,6 +99,8 @@ pub enum InvalidVolume {
     Path { path: String },
     #[error("subPathExpr: {0}")]
     SubPathExpr(#[source] ExpansionTooLong),
+    #[error("subPathExpr: missing value for {}", variables.join(", "))]
+    SubPathVariables { variables: Vec<String> },
     #[error("a tenant's pod may mount {} MiB of API objects; mount fewer or smaller keys", TENANT_POD_BYTES >> 20)]
     ContentTooLarge,
     #[error("downwardAPI item {path:?} has neither fieldRef nor resourceFieldRef")]

@@ -4,7 +4,8 @@ use crate::{HostError, InvalidVolume, NotReady, VolumeError};
 use k8s_openapi::api::core::v1::{Container, Pod, Volume as ApiVolume, VolumeMount};
 use raftsman_node_objects::pod::expand;
 use raftsman_runtime::interface::MountPropagation;
-use std::collections::BTreeMap;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 const MAX_PATH_LEN: usize = 4096;
@@ -27,7 +28,7 @@ pub struct BoundMount {
 ///
 /// # Errors
 ///
-/// A volume is unknown, or a `subPath` escapes its volume.
+/// A volume is unknown, a variable of a `subPathExpr` has no value, or a `subPath` escapes its volume.
 pub fn resolve_mounts(
     pod: &Pod,
     container: &Container,
@@ -43,9 +44,7 @@ pub fn resolve_mounts(
 
         let sub_path = match (&mount.sub_path, &mount.sub_path_expr) {
             (Some(path), _) if !path.is_empty() => Some(path.clone()),
-            (_, Some(path)) if !path.is_empty() => {
-                Some(expand(path, MAX_PATH_LEN, &value).map_err(InvalidVolume::SubPathExpr)?)
-            }
+            (_, Some(path)) if !path.is_empty() => Some(expand_sub_path(path, &value)?),
             _ => None,
         };
 
@@ -75,6 +74,23 @@ pub fn resolve_mounts(
     Ok(mounts)
 }
 
+/// Expands a `subPathExpr`. As in the kubelet's `ExpandContainerVolumeMounts`, an unset or empty variable is an error:
+/// the container would otherwise get a parent of the intended directory, or one that others share.
+fn expand_sub_path(expression: &str, value: impl Fn(&str) -> Option<String>) -> Result<String, InvalidVolume> {
+    let missing = RefCell::new(BTreeSet::new());
+    let required_value = |name: &str| {
+        let found = value(name).filter(|text| !text.is_empty());
+        if found.is_none() {
+            missing.borrow_mut().insert(name.to_owned());
+        }
+        found
+    };
+    let path = expand(expression, MAX_PATH_LEN, required_value).map_err(InvalidVolume::SubPathExpr)?;
+
+    let variables = Vec::from_iter(missing.into_inner());
+    if variables.is_empty() { Ok(path) } else { Err(InvalidVolume::SubPathVariables { variables }) }
+}
+
 /// All supported kernels can make submounts read-only, so `IfPossible` means `Enabled`.
 pub fn is_recursive_read_only(mount: &VolumeMount) -> bool {
     matches!(mount.recursive_read_only.as_deref(), Some("Enabled" | "IfPossible"))
@@ -92,4 +108,22 @@ fn is_read_only(pod: &Pod, volume: &str) -> bool {
             || declared.image.is_some()
             || claimed(declared) == Some(true)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_variable_of_a_sub_path_needs_a_value() {
+        let env = BTreeMap::from([("POD", "web"), ("EMPTY", "")]);
+        let expanded = |expression: &str| {
+            expand_sub_path(expression, |name| env.get(name).map(ToString::to_string))
+                .map_err(|error| error.to_string())
+        };
+
+        assert_eq!(expanded("logs/$(POD)/$$(EMPTY)").unwrap(), "logs/web/$(EMPTY)");
+        assert_eq!(expanded("logs/$(EMPTY)").unwrap_err(), "subPathExpr: missing value for EMPTY");
+        assert_eq!(expanded("$(UNSET)/$(EMPTY)/$(UNSET)").unwrap_err(), "subPathExpr: missing value for EMPTY, UNSET");
+    }
 }

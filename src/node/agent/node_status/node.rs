@@ -45,9 +45,8 @@ fn byte_amount(bytes: u64) -> Amount {
     Amount::from_bytes(i64::try_from(bytes).unwrap_or(i64::MAX))
 }
 
-/// Allocatable resources: capacity minus system and kube reservations and hard eviction thresholds.
-///
-/// Unlike the kubelet's, memory includes the huge pages: pods that fit the node under earlier versions must still fit.
+/// Allocatable resources: capacity minus system and kube reservations and hard eviction thresholds. Memory also
+/// excludes the huge page pools, which ordinary allocations cannot use.
 pub fn allocatable(machine: &MachineInfo, kubelet: &KubeletConfig) -> BTreeMap<String, Quantity> {
     let hard = kubelet.hard_thresholds();
     let eviction_threshold = |signal: &str, capacity: u64| {
@@ -62,7 +61,10 @@ pub fn allocatable(machine: &MachineInfo, kubelet: &KubeletConfig) -> BTreeMap<S
         let mut reserved =
             reserved.filter_map(|text| text.parse().ok()).fold(Amount::default(), |sum, more| sum + more);
         match name.as_str() {
-            "memory" => reserved += eviction_threshold("memory.available", machine.memory),
+            "memory" => {
+                reserved += eviction_threshold("memory.available", machine.memory);
+                reserved += byte_amount(machine.huge_pages.values().sum());
+            }
             "ephemeral-storage" => reserved += eviction_threshold("nodefs.available", machine.disk),
             _ => {}
         }
@@ -359,10 +361,13 @@ mod tests {
     }
 
     #[test]
-    fn huge_pages_are_allocatable_without_reducing_memory() {
+    fn allocatable_memory_excludes_huge_pages() {
         let all = allocatable(&machine(&[(2 << 20, 92 << 20), (1 << 30, 0)]), &KubeletConfig::for_new_host());
         let amounts = ["memory", "hugepages-2Mi", "hugepages-1Gi"].map(|name| all[name].0.clone());
-        assert_eq!(amounts, ["8092Mi", "92Mi", "0"]);
+        assert_eq!(amounts, ["8000Mi", "92Mi", "0"]);
+
+        let all_huge = allocatable(&machine(&[(1 << 30, 8 << 30)]), &KubeletConfig::for_new_host());
+        assert_eq!(all_huge["memory"].0, "0");
     }
 
     #[test]

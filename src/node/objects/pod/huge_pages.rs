@@ -53,7 +53,7 @@ fn limits_of(resources: Option<&ResourceRequirements>) -> HugePages {
     limits.filter_map(|(name, amount)| Some((page_size(name)?, parse_bytes(&amount.0).unwrap_or(0)))).collect()
 }
 
-/// The limits of the pod's cgroup. If there are any, the runtime denies the other sizes.
+/// The limits of the pod's cgroup. The runtime denies all other sizes.
 pub fn pod_limits(pod: &Pod) -> BTreeMap<String, u64> {
     pod_totals(pod).into_iter().map(|(size, bytes)| (cgroup_name(size), bytes)).collect()
 }

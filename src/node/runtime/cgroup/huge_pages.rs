@@ -13,19 +13,17 @@ fn limited_size(file: &str) -> Option<&str> {
 
 /// Limits each page size of the host to its entry in `limits`, or to zero.
 ///
-/// A pod without any entry stays unlimited: earlier versions offered no way to request huge pages, so manifests use them
-/// without a request.
+/// Only a pod with an entry needs the controller. Without it, the others stay unlimited, as with the kubelet.
 pub(crate) fn limit_huge_pages(
     hierarchies: &Hierarchies,
     group: &str,
     limits: &BTreeMap<String, u64>,
 ) -> io::Result<()> {
-    if limits.is_empty() {
-        return Ok(());
-    }
-
     let usable = hierarchies.unusable_controllers(&["hugetlb"]).is_empty();
     let Some(Controller { mount, .. }) = hierarchies.controller("hugetlb").filter(|_| usable) else {
+        if limits.is_empty() {
+            return Ok(());
+        }
         return Err(io::Error::other(
             "cannot limit huge pages: enable the hugetlb cgroup controller, as a v1 controller on a hybrid host",
         ));
@@ -60,7 +58,7 @@ mod tests {
         let mountinfo = format!("30 23 0:28 / {} rw - cgroup2 cgroup2 rw", mount.path().display());
 
         limit_huge_pages(&Hierarchies::from_mountinfo(&mountinfo), "/pod", &BTreeMap::new()).unwrap();
-        assert_eq!(files.map(|file| fs::read_to_string(pod.join(file)).unwrap()), ["unchanged"; 4]);
+        assert_eq!(files.map(|file| fs::read_to_string(pod.join(file)).unwrap()), ["0", "0", "0", "unchanged"]);
 
         let limits = BTreeMap::from([("2MB".to_owned(), 4_194_304)]);
         limit_huge_pages(&Hierarchies::from_mountinfo(&mountinfo), "/pod", &limits).unwrap();

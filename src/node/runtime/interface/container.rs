@@ -122,7 +122,7 @@ pub struct Security {
     pub run_as_user: Option<u32>,
     /// `runAsGroup`.
     pub run_as_group: Option<u32>,
-    /// `runAsNonRoot`: refuse to start as uid 0.
+    /// `runAsNonRoot`: refuse to start as uid 0, or as an image's user that is not numeric.
     pub run_as_non_root: bool,
     /// `fsGroup` and `supplementalGroups`.
     pub supplemental_groups: Vec<u32>,

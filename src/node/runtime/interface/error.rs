@@ -11,7 +11,7 @@ pub enum RuntimeError {
     /// The request can never succeed as it stands: a bad reference, a missing binary, an invalid user.
     #[error("{0}")]
     Invalid(String),
-    /// The container has `runAsNonRoot` but would run as root (`CreateContainerConfigError`).
+    /// The container has `runAsNonRoot` but may run as root (`CreateContainerConfigError`).
     #[error("{0}")]
     RunsAsRoot(String),
     /// The image does not exist or may not be pulled (`ErrImagePull`).

@@ -102,7 +102,8 @@ async fn restart_supervisor(
         .filter_map(|container| container.state.as_ref()?.process)
         .collect();
     let earlier = status::processes(&paths)?;
-    if let Some(holder) = first_alive(&running)? {
+    let holder = first_alive(&running)?;
+    if let Some(holder) = holder {
         let record = status::read_record(&paths, uid)?;
         let pause = earlier.and_then(|processes| processes.pause).map(|pause| pause.pid);
         sandbox::pin_namespaces(&paths, &record.spec, holder.pid, pause)
@@ -126,7 +127,11 @@ async fn restart_supervisor(
 
         // Recreate the cgroups and mounts, which a reboot removes.
         let paths = worker.config.pod(&name);
-        sandbox::ensure_resources(&worker, &status::read_record(&paths, &name)?, &paths)?;
+        let record = status::read_record(&paths, &name)?;
+        sandbox::ensure_resources(&worker, &record, &paths)?;
+        if holder.is_none() {
+            sandbox::limit_huge_pages(&worker, &record.spec)?;
+        }
         sandbox::spawn_supervisor(&worker, &name)?;
 
         // The new supervisor has killed the old one's guard, which was reparented to this process. Reap it.

@@ -68,11 +68,19 @@ pub(crate) fn ensure_resources(inner: &Inner, record: &PodRecord, paths: &PodPat
     fs::create_dir_all(paths.shm()).map_err(io_error(&context))?;
     inner.hierarchies.create_parent(&group).map_err(io_error(&context))?;
     PodLimits::from(spec).apply(&inner.hierarchies, &group).map_err(io_error(&context))?;
-    cgroup::limit_huge_pages(&inner.hierarchies, &group, &spec.huge_pages).map_err(io_error(&context))?;
     if !spec.host_ipc && !sys::is_mount_point(&paths.shm()) {
         sys::mount_tmpfs(&paths.shm(), "mode=1777,size=64m").map_err(io_error(&context))?;
     }
     etc_files::write_all(&paths.directory, spec, &record.addresses()).map_err(io_error(&context))
+}
+
+/// Limits the huge pages of a pod in which no container runs. A limit below what a running container has mapped would kill
+/// it with SIGBUS, and release 0.2.0 did not limit pods that request none.
+pub(crate) fn limit_huge_pages(inner: &Inner, spec: &PodSpec) -> Result<(), RuntimeError> {
+    let group = inner.config.pod_cgroup(&spec.uid);
+
+    cgroup::limit_huge_pages(&inner.hierarchies, &group, &spec.huge_pages)
+        .map_err(io_error(format!("pod {}/{}", spec.namespace, spec.name)))
 }
 
 fn prepare(inner: &Inner, spec: &PodSpec, paths: &PodPaths) -> Result<(), RuntimeError> {
@@ -83,6 +91,7 @@ fn prepare(inner: &Inner, spec: &PodSpec, paths: &PodPaths) -> Result<(), Runtim
     }
     let mut record = PodRecord { spec: spec.clone(), address: None, second_address: None, first_id: None };
     ensure_resources(inner, &record, paths)?;
+    limit_huge_pages(inner, spec)?;
     let _allocation_lock = spec.own_users.then(|| inner.id_allocation.lock());
     record.first_id = spec.own_users.then(|| id_ranges::allocate(&inner.config, &spec.uid)).transpose()?;
     // Write the record last: a pod without a record counts as never created.

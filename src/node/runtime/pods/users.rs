@@ -61,6 +61,8 @@ pub(crate) fn resolve(security: &Security, image_user: &str, accounts: &Accounts
         None => (image_user, None),
     };
 
+    check_non_root(security, name)?;
+
     let requested = match security.run_as_user {
         Some(uid) => uid.to_string(),
         None if name.is_empty() => "0".to_owned(),
@@ -87,12 +89,6 @@ pub(crate) fn resolve(security: &Security, image_user: &str, accounts: &Accounts
         (None, None) => account.get(3).and_then(|gid| gid.parse().ok()).unwrap_or(0),
     };
 
-    if security.run_as_non_root && uid == 0 {
-        return Err(RuntimeError::RunsAsRoot(
-            "container has runAsNonRoot and image will run as root; set runAsUser".to_owned(),
-        ));
-    }
-
     let mut groups = security.supplemental_groups.clone();
     if let Some(login) = account.first().filter(|login| !login.is_empty() && !security.strict_groups) {
         let member = entries(&accounts.group)
@@ -114,6 +110,28 @@ pub(crate) fn resolve(security: &Security, image_user: &str, accounts: &Accounts
 
     let home = account.get(5).filter(|home| !home.is_empty()).copied();
     Ok(User { uid, gid, groups, home: home.unwrap_or(if uid == 0 { "/root" } else { "/" }).to_owned() })
+}
+
+/// Enforces `runAsNonRoot`, as the kubelet's `verifyRunAsNonRoot` does. It does not read the image's files, so it accepts only
+/// a numeric user.
+fn check_non_root(security: &Security, image_user: &str) -> Result<(), RuntimeError> {
+    if !security.run_as_non_root {
+        return Ok(());
+    }
+
+    let image_uid = if image_user.is_empty() { Ok(0) } else { image_user.parse::<i64>() };
+    let reason = match (security.run_as_user, image_uid) {
+        (Some(0), _) => "container's runAsUser breaks non-root policy".to_owned(),
+        (Some(_), _) => return Ok(()),
+        (None, Ok(0)) => "container has runAsNonRoot and image will run as root".to_owned(),
+        (None, Ok(uid)) if (1..=i64::from(MAX_ID)).contains(&uid) => return Ok(()),
+        (None, Ok(uid)) => format!("container has runAsNonRoot and image has an invalid user id ({uid})"),
+        (None, Err(_)) => format!(
+            "container has runAsNonRoot and image has non-numeric user ({image_user}), cannot verify user is non-root"
+        ),
+    };
+
+    Err(RuntimeError::RunsAsRoot(format!("{reason}; set runAsUser to an ID other than 0")))
 }
 
 fn group_id(group: &str, accounts: &Accounts) -> Result<u32, RuntimeError> {
@@ -176,8 +194,32 @@ mod tests {
     }
 
     #[test]
+    fn run_as_non_root_needs_a_numeric_user() {
+        for (run_as_user, image_user, expected) in [
+            (None, "mysql", Some("image has non-numeric user (mysql), cannot verify user is non-root")),
+            (None, "mysql:102", Some("non-numeric user (mysql)")),
+            (None, "root", Some("non-numeric user (root)")),
+            (None, "0:102", Some("image will run as root")),
+            (None, "4294967295", Some("invalid user id (4294967295)")),
+            (Some(0), "101", Some("runAsUser breaks non-root policy")),
+            (None, "101:mysql", None),
+            (Some(101), "mysql", None),
+        ] {
+            let security = Security { run_as_non_root: true, run_as_user, ..Security::default() };
+
+            match (resolve(&security, image_user, &accounts()), expected) {
+                (Ok(user), None) => assert_eq!(user.uid, 101),
+                (Err(RuntimeError::RunsAsRoot(reason)), Some(expected)) => {
+                    assert!(reason.contains(expected), "{reason}")
+                }
+                (result, _) => panic!("{run_as_user:?}, {image_user}: {result:?}"),
+            }
+        }
+    }
+
+    #[test]
     fn rejects_u32_max_id() {
-        let security = Security { run_as_non_root: true, ..Security::default() };
+        let security = Security::default();
         let accounts = Accounts { passwd: "app:x:4294967295:1::/:/bin/sh\n".to_owned(), group: String::new() };
         for user in ["4294967295", "app", "1:4294967295"] {
             assert!(resolve(&security, user, &accounts).unwrap_err().to_string().contains("4294967295"), "{user}");

@@ -4,10 +4,11 @@ use crate::supervisor::userns::UserNamespace;
 use libcontainer::oci_spec::runtime::Spec;
 use nix::sys::stat::{Mode, mkdirat, umask};
 use raftsman_sys as sys;
+use std::ffi::OsStr;
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::Path;
 
 /// The messages continue the phrase `working directory "…"`.
@@ -34,7 +35,7 @@ impl From<io::Error> for EnterError {
 /// /proc, which lead to other roots and open descriptors, are rejected.
 pub(super) fn enter(path: &str) -> Result<(), EnterError> {
     let root = OpenOptions::new().read(true).custom_flags(libc::O_PATH | libc::O_DIRECTORY).open("/")?;
-    let directory = open(&root, Path::new(path))?;
+    let directory = open(&root, Path::new(path), give_to_root)?;
     nix::unistd::fchdir(directory.as_raw_fd()).map_err(io::Error::from)?;
     // A directory that was concurrently moved out of its mount is unreachable from the root.
     if sys::cwd_is_below_root()? { Ok(()) } else { Err(EnterError::Outside) }
@@ -55,7 +56,7 @@ pub(super) fn create_in_read_only_root(bundle: &Path, path: &Path, users: Option
     }
 
     let root = File::open(bundle.join("rootfs"))?;
-    let create = || open(&root, path).map(drop);
+    let create = || open(&root, path, |_, _| {}).map(drop);
 
     // The supervisor is single-threaded, so the mask affects nothing else.
     let previous_mask = umask(Mode::empty());
@@ -70,16 +71,29 @@ pub(super) fn create_in_read_only_root(bundle: &Path, path: &Path, users: Option
     Ok(())
 }
 
-fn open(root: &File, path: &Path) -> io::Result<OwnedFd> {
+/// Gives a directory that was just created as the container's user to root, as runc leaves it. The group of a set-group-ID
+/// parent stays. A file system that refuses, such as NFS with `root_squash`, keeps the user as the owner.
+fn give_to_root(parent: &OwnedFd, name: &OsStr) {
+    // Another container may have replaced the entry.
+    let flags = libc::O_DIRECTORY | libc::O_NOFOLLOW | libc::O_CLOEXEC;
+    let Ok(directory) = sys::open_in_root(parent, Path::new(name), flags).map(File::from) else { return };
+
+    let inherits_group = directory.metadata().is_ok_and(|metadata| metadata.mode() & libc::S_ISGID != 0);
+    let _ = fchown(&directory, Some(0), (!inherits_group).then_some(0));
+}
+
+/// Opens a directory, and calls `on_created` with the parent and the name of each one that it has to create.
+fn open(root: &File, path: &Path, on_created: fn(&OwnedFd, &OsStr)) -> io::Result<OwnedFd> {
     let flags = libc::O_PATH | libc::O_DIRECTORY;
     match (sys::open_in_root(root, path, flags), path.parent()) {
         (Err(error), Some(parent)) if error.kind() == io::ErrorKind::NotFound => {
-            let parent = open(root, parent)?;
+            let parent = open(root, parent, on_created)?;
             // A path without a file name ends in "..", which exists once its parent does.
             if let Some(name) = path.file_name() {
                 match mkdirat(Some(parent.as_raw_fd()), name, Mode::from_bits_truncate(0o755)) {
-                    // EEXIST: a dangling symlink, or created concurrently.
-                    Ok(()) | Err(nix::Error::EEXIST) => {}
+                    Ok(()) => on_created(&parent, name),
+                    // A dangling symlink, or created concurrently.
+                    Err(nix::Error::EEXIST) => {}
                     Err(error) => return Err(error.into()),
                 }
             }

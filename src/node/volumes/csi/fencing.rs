@@ -266,7 +266,7 @@ impl CsiDrivers {
                         return Ok(FencingOutcome::Fenced);
                     }
                     Ok(false) => return Err(FencingError::LeaseExpired.into()),
-                    // The supervisor has changed nothing. It may be of an earlier version.
+                    // The supervisor has changed nothing.
                     Err(RuntimeError::Invalid(error)) => {
                         self.set_state(uid, record, record.fencing.clone())?;
                         format!("its pod's supervisor rejected it: {error}")

@@ -142,7 +142,7 @@ async fn users_privileges_and_read_only() {
     let mut spec = machine.shell(
         "web",
         "id -u; id -g; id -G; echo $HOME; echo hi > /dev/stdout; grep -E 'CapEff|CapBnd|NoNewPrivs|Seccomp:' /proc/self/status; \
-         touch /x; touch /tmp/x; stat -c %a /work; sleep 100",
+         touch /x; touch /tmp/x; stat -c %a:%u:%g /work; sleep 100",
     );
     spec.security.run_as_user = Some(101);
     spec.security.supplemental_groups = vec![2000];
@@ -166,6 +166,7 @@ async fn users_privileges_and_read_only() {
         "2000",
         "/home/web\n",
         "hi\n",
+        "755:0:0\n",
         "CapEff:\t0000000000000000",
         "CapBnd:\t0000000000000400",
         "NoNewPrivs:\t1",
