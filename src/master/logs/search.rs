@@ -68,7 +68,7 @@ impl HostDirectory for ClusterHosts {
         }
 
         for node in view.list(&nodes, None).filter(|node| node.meta.label(raftsman_api::simulation::LABEL).is_none()) {
-            // Release 0.1.0 kept a master's Events and copies in the store that its node now serves.
+            // On a host with both roles, the node's store may still hold Events and copies that release 0.1 wrote there.
             let name = node.key.name();
             let is_master = members.all.iter().any(|member| member.name == name);
 

@@ -1,4 +1,4 @@
-//! Reads the level and the fields of a line. Neither is stored, so lines of earlier releases have them too.
+//! Reads the level and the fields of a line. Neither is stored.
 
 mod fields;
 mod level;

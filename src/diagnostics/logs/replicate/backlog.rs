@@ -67,7 +67,7 @@ impl Backlog {
         let json = std::fs::read(store.directory().join(PROGRESS_FILE)).unwrap_or_default();
         let copied: Vec<(StreamId, Progress)> = serde_json::from_slice(&json).unwrap_or_default();
 
-        // Release 0.1.0 recorded no holders. It preferred the same master as this one.
+        // The file that release 0.1 stored names no holders. That release preferred the same master as this one.
         let without_holder = copied.iter().filter(|(_, progress)| progress.held.is_empty() && progress.lost.is_empty());
         let unattributed = without_holder.map(|(id, progress)| (id.clone(), 0..progress.offset)).collect();
 

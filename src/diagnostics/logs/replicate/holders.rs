@@ -22,7 +22,6 @@ const LOST_AFTER: Duration = Duration::from_secs(15 * 60);
 #[serde(rename_all = "camelCase")]
 pub(super) struct Holder {
     pub address: String,
-    /// 0 for a master of release 0.1.0.
     pub store_id: u64,
 }
 

@@ -16,7 +16,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 const SLOWEST_LINK: f64 = 256.0 * 1024.0;
 /// After all masters have failed.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// While no master accepts copies: there is no other, or all are tiebreakers or of an earlier release.
+/// While no master accepts copies: there is no other, or all are tiebreakers or keep no logs.
 const UNSUPPORTED_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// After a failover, the preferred master is tried again at this interval, so that the load stays spread.
 const REBALANCE_INTERVAL: Duration = Duration::from_secs(300);

@@ -21,7 +21,6 @@
 //! | `level` | this [`Level`] or a higher one |
 //! | `field` | `PATH=VALUE` on JSON and logfmt lines, or with `!=`, `>`, `>=`, `<`, `<=`; repeatable |
 //! | `countBy` | a field; one frame of [`Counts`] replaces the lines |
-//! | `syntax=2` | makes release 0.1.0 reject the query; it would misread comparisons, patterns and repeated texts |
 //! | `context` | also this many lines before and after each match, at most 100 |
 //! | `stream`, `offset` | only this stream ([`Stream::id`]); only the line at this offset, with its `context` |
 //! | `tail` | only the newest N matches of each stream |
@@ -48,7 +47,7 @@
 //! # Errors
 //!
 //! A `Status`: 400 for a bad parameter or an unknown name, 403 if the user may read nothing of what is selected, 429 for too many searches,
-//! 503 from a master without a quorum, and 404 if the cluster keeps no logs. A master of an older version responds with 404, or 403 `cannot get path`.
+//! 503 from a master without a quorum, and 404 if the cluster keeps no logs.
 
 use crate::line::Level;
 use crate::model::{Channel, Source, StreamId, StreamInfo, UnixNanos};
@@ -124,8 +123,7 @@ pub struct Line {
     /// RFC 3339 in UTC with nine decimals, so that the text sorts chronologically.
     pub time: String,
     pub channel: Channel,
-    /// `None` from a master of release 0.1.0.
-    pub level: Option<Level>,
+    pub level: Level,
     /// Without the newline. Invalid UTF-8 is replaced by U+FFFD.
     pub text: String,
     /// The exact bytes, if they are not UTF-8.
@@ -144,7 +142,7 @@ pub struct Warning {
     /// The host or sink whose lines may be missing.
     pub host: String,
     pub message: String,
-    /// The host runs an older version, or keeps no logs. Such warnings precede all lines.
+    /// The host keeps no logs. Such warnings precede all lines.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unsupported: bool,
 }

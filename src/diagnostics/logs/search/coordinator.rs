@@ -7,7 +7,6 @@ use super::counts::Counter;
 use super::host::{Host, HostDirectory, Messages};
 use super::listing::{first_listing, listing_request};
 use super::merge::{Found, Merge, Responses};
-use super::older_hosts;
 use super::order::Order;
 use super::output::Output;
 use super::query::{Instance, Query, QueryError, StreamFilter};
@@ -189,7 +188,6 @@ impl Coordinator {
             selected: BTreeSet::new(),
             archived: BTreeMap::new(),
             listed: BTreeSet::new(),
-            asked: BTreeSet::new(),
             failed: BTreeSet::new(),
             warnings: Vec::new(),
         };
@@ -229,8 +227,6 @@ struct Search {
     archived: BTreeMap<StreamId, u64>,
     /// The hosts that have sent a complete listing.
     listed: BTreeSet<Arc<str>>,
-    /// The hosts that were asked for lines.
-    asked: BTreeSet<Arc<str>>,
     /// The hosts whose failure was reported, and that have not responded since.
     failed: BTreeSet<Arc<str>>,
     /// Not yet sent.
@@ -292,7 +288,10 @@ impl Search {
         self.listings.remove(host);
         self.catalog.forget_host(host);
         if self.failed.insert(host.clone()) {
-            self.warnings.push(older_hosts::warning(host, status));
+            let unsupported = status.code() == tonic::Code::Unimplemented;
+            let message = if unsupported { "it keeps no logs" } else { status.message() };
+
+            self.warnings.push(Warning { host: host.to_string(), message: message.to_owned(), unsupported });
         }
     }
 
@@ -317,10 +316,7 @@ impl Search {
             let buckets = self.query.buckets.unwrap_or_default();
             let request = ReadLogLinesRequest { query: query.to_owned(), ranges: ranges.collect(), buckets };
 
-            let mut batches = host.client.read(request);
-            if self.asked.insert(name.clone()) {
-                batches = older_hosts::check_fields(&self.query, batches);
-            }
+            let batches = host.client.read(request);
             merge.add(name, Responses::Host(batches), assignments);
         }
     }

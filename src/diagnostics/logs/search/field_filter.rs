@@ -55,11 +55,6 @@ impl FieldFilter {
         Ok(Self { path: path.to_owned(), condition })
     }
 
-    /// Whether release 0.1.0 would take the text for another condition.
-    pub fn needs_current_syntax(text: &str) -> bool {
-        text.split_once('=').is_none_or(|(path, value)| path.contains(['<', '>']) || value.starts_with('"'))
-    }
-
     pub fn matches(&self, fields: &Fields<'_>) -> bool {
         // A path may begin with a dot, as in jq and in counts.
         let value = fields.get(&self.path).or_else(|| fields.get(self.path.strip_prefix('.')?));

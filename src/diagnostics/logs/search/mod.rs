@@ -23,7 +23,6 @@ mod listing;
 mod matcher;
 mod merge;
 mod names;
-mod older_hosts;
 mod order;
 mod output;
 mod prefilter;

@@ -41,7 +41,7 @@ impl Output {
                 offset: line.offset,
                 time: format_time(line.time),
                 channel: channel(line.stderr),
-                level: Some(Level::of(&line.text, channel(line.stderr))),
+                level: Level::of(&line.text, channel(line.stderr)),
                 text,
                 base64,
                 context: line.context,

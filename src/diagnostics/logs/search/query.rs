@@ -1,7 +1,6 @@
 //! The parameters of a search, and their query string.
 
 use super::api::{SourceKind, format_time, parse_time};
-use super::field_filter::FieldFilter;
 use super::matcher::Matcher;
 use super::names::{WorkloadName, check_name, is_pod_pattern, matches_pattern};
 use super::order::Order;
@@ -16,8 +15,6 @@ const MAX_QUERY_BYTES: usize = 8192;
 const MAX_CONTEXT: usize = 100;
 const MAX_BUCKETS: u32 = 1000;
 const REPEATABLE: [&str; 5] = ["text", "regex", "exclude", "excludeRegex", "field"];
-/// The value of `syntax`. Release 0.1.0 rejects that parameter, and with it a query that it would misread.
-const SYNTAX_VERSION: &str = "2";
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid log query: {0}")]
@@ -132,7 +129,8 @@ impl Query {
             "excludeRegex" => self.excluded_regexes.extend(text()),
             "level" => self.level = Some(value.parse().map_err(|_| UnknownLevel::EXPECTED)?),
             "countBy" => self.count_by = Some(value.to_owned()),
-            "syntax" if value == SYNTAX_VERSION => {}
+            // Clients and masters of 0.2.0 send it. It changes nothing.
+            "syntax" if value == "2" => {}
             "ignoreCase" => self.ignore_case = flag()?,
             "field" => self.fields.extend(text()),
             "context" => self.context = number(value)?,
@@ -235,7 +233,6 @@ impl Query {
             ("since", self.since.map(format_time)),
             ("sinceSeconds", number(self.since_seconds)),
             ("until", self.until.map(format_time)),
-            ("syntax", self.needs_current_syntax().then(|| SYNTAX_VERSION.to_owned())),
             ("level", self.level.map(|level| level.name().to_owned())),
             ("countBy", self.count_by.clone()),
             ("ignoreCase", flag(self.ignore_case)),
@@ -257,13 +254,6 @@ impl Query {
             encoded.extend_pairs(values.iter().map(|value| (name, value)));
         }
         encoded.finish()
-    }
-
-    fn needs_current_syntax(&self) -> bool {
-        self.texts.len() > 1
-            || self.regexes.len() > 1
-            || self.pod.as_deref().is_some_and(is_pod_pattern)
-            || self.fields.iter().any(|field| FieldFilter::needs_current_syntax(field))
     }
 
     /// `pod`, unless it is a pattern.

@@ -80,7 +80,7 @@ impl<'a> Printer<'a> {
                 stream: &source.stream,
                 offset: line.offset,
                 channel: line.channel,
-                level: line.level.unwrap_or_else(|| Level::of(&line.bytes(), line.channel)),
+                level: line.level,
                 text: &line.text,
                 base64: line.base64.as_deref(),
                 context: line.context,

@@ -1,4 +1,4 @@
-//! Filters on lines, names and counts, also with hosts of release 0.1.0.
+//! Filters on lines, names and counts.
 
 use super::*;
 use crate::model::WorkloadRef;
@@ -75,28 +75,9 @@ async fn pods_are_found_by_either_of_their_controllers() {
     }
 }
 
-struct EarlierRelease(LogSearchService);
-
-impl LogHost for EarlierRelease {
-    fn list(&self, request: ListLogStreamsRequest) -> Messages<LogStreamListing> {
-        if request.query.contains("syntax=") {
-            return stream::iter([Err(Status::invalid_argument("syntax=\"2\": unknown parameter"))]).boxed();
-        }
-        self.0.list(request)
-    }
-
-    fn read(&self, _: ReadLogLinesRequest) -> Messages<LogLineBatch> {
-        stream::iter([Ok(LogLineBatch::default())]).boxed()
-    }
-}
-
 #[tokio::test]
-async fn a_host_that_cannot_evaluate_a_filter_is_named() {
-    let cluster = cluster(vec![host("n1", EarlierRelease(service(vec![(container("n1", "a", 0), requests())])))]);
+async fn the_syntax_parameter_of_the_previous_release_changes_nothing() {
+    let cluster = single(requests());
 
-    for query in ["field=status>=500", "field=status=500", "text=a&text=b", "pod=w*"] {
-        let frames = frames(&cluster, query).await;
-        assert!(matches!(&frames[0], Frame::Warning(warning) if warning.message.contains("older version")), "{query}");
-    }
-    assert_eq!(frames(&cluster, "text=a").await, [Frame::End { truncated: false }]);
+    assert_eq!(offsets(&cluster, "syntax=2&field=status>=500").await, [0, 1]);
 }

@@ -285,7 +285,7 @@ async fn streams_are_selected_authorized_and_trusted_only_from_their_node() {
 
 enum Faulty {
     Silent,
-    OldVersion,
+    KeepsNoLogs,
     DiesAfterOneBatch(LogSearchService),
 }
 
@@ -293,7 +293,7 @@ impl LogHost for Faulty {
     fn list(&self, request: ListLogStreamsRequest) -> Messages<LogStreamListing> {
         match self {
             Self::Silent => stream::pending().boxed(),
-            Self::OldVersion => stream::iter([Err(Status::unimplemented(""))]).boxed(),
+            Self::KeepsNoLogs => stream::iter([Err(Status::unimplemented(""))]).boxed(),
             Self::DiesAfterOneBatch(service) => service.list(request),
         }
     }
@@ -311,7 +311,7 @@ async fn failed_hosts_are_named_and_a_copy_takes_over() {
         host("m1", service(streams.clone())),
         host("n1", Faulty::DiesAfterOneBatch(service(streams))),
         host("n2", Faulty::Silent),
-        host("n3", Faulty::OldVersion),
+        host("n3", Faulty::KeepsNoLogs),
     ]);
 
     let frames = frames(&cluster, "").await;
@@ -326,8 +326,8 @@ async fn failed_hosts_are_named_and_a_copy_takes_over() {
 
 #[tokio::test]
 async fn searches_that_cannot_begin_are_rejected() {
-    let old = cluster(vec![host("m1", Faulty::OldVersion)]);
-    assert!(matches!(open(&old, "", Arc::default()).await, Err(SearchError::Unsupported)));
+    let without_logs = cluster(vec![host("m1", Faulty::KeepsNoLogs)]);
+    assert!(matches!(open(&without_logs, "", Arc::default()).await, Err(SearchError::Unsupported)));
     let cluster = single(numbered(0..1));
     let mut running = Vec::new();
     for _ in 0..16 {
