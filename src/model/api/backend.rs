@@ -122,7 +122,7 @@ pub struct Reachability {
 }
 
 impl Reachability {
-    /// Reachability of a version that supports only host-gw.
+    /// Reachability of a node that uses only host-gw.
     pub fn host_gw_only() -> Self {
         let only = BTreeSet::from([BackendName::HostGw]);
         Self { accepts: only.clone(), sends: only, key: None, problem: None }

@@ -45,7 +45,6 @@ impl Dependencies {
         let mut resolver = ResolverLauncher::new(state.join("names"));
         // Run in the cgroup of the pod supervisors, so that it too outlives this process.
         resolver.arguments.push(format!("{}/supervisors", group.trim_end_matches('/')));
-        resolver.agent_port = Some(config.ports.node);
 
         // Shared propagation: CSI drivers mount below this directory from inside containers.
         let kubelet = KubeletDir::new(config.kubelet_dir.clone());

@@ -61,7 +61,7 @@ pub fn pod_cidr(node: &Node) -> Option<IpNet> {
 /// How another node's pods are reached.
 pub(super) fn reachability(node: &Node) -> Reachability {
     let value = node.metadata.annotations.as_ref().and_then(|all| all.get(REACHABILITY_ANNOTATION));
-    let mut reach = value.map_or_else(Reachability::host_gw_only, |value| Reachability::from(value.as_str()));
+    let mut reach = value.map_or_else(Reachability::default, |value| Reachability::from(value.as_str()));
     let conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
     if !conditions.into_iter().any(|item| item.type_ == "Ready" && item.status == "True") {
         // A node that is not Ready must not keep an old backend in use.

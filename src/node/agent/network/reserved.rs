@@ -5,7 +5,7 @@
 use super::nodes::reachability;
 use super::used_ports::port_name;
 use ipnet::IpNet;
-use raftsman_config::{HostConfig, OverlayConfig, Role};
+use raftsman_config::{HostConfig, Role};
 use raftsman_network::FEDERATION_TUNNEL_PORT;
 use raftsman_network::interface::{ClusterHosts, Protocol, ServiceEntry};
 use raftsman_node_objects::cache::{ObjectCache, internal_ips};
@@ -61,11 +61,6 @@ impl Reserved {
         let mut ports = node_ports.clone();
         ports.extend([(Protocol::Tcp, config.ports.api), (Protocol::Tcp, config.ports.peer)]);
         let local_ports = if config.has_role(Role::Master) { ports.clone() } else { node_ports };
-
-        // A member that runs release 0.1 reports no ports, and may use VXLAN, which has no authentication.
-        if cache.cluster_networks().next().is_some() {
-            tunnel_ports.extend([backend.overlay.vxlan_port, OverlayConfig::default().vxlan_port]);
-        }
 
         let dns_ip = config.network.cluster_dns_ip();
         let other_ips = crate::host_addresses::reported(cache);
@@ -189,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_federation_closes_the_vxlan_port_with_any_backend() {
+    fn a_federation_closes_its_tunnel_port() {
         let closed_ports = |cache: &ObjectCache| hosts(cache).tunnel_ports;
 
         let mut cache = ObjectCache::default();
@@ -197,7 +192,7 @@ mod tests {
 
         let name = (String::new(), "west".to_owned());
         cache.put(CLUSTER_NETWORKS, &name, br#"{"spec": {"podCidrs": [], "nodes": []}}"#).unwrap();
-        assert_eq!(closed_ports(&cache), BTreeSet::from([8472, FEDERATION_TUNNEL_PORT]));
+        assert_eq!(closed_ports(&cache), BTreeSet::from([FEDERATION_TUNNEL_PORT]));
     }
 
     #[test]

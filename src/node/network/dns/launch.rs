@@ -31,8 +31,6 @@ pub struct ResolverLauncher {
     pub arguments: Vec<String>,
     /// Holds the control socket and the log. One per network namespace.
     pub directory: PathBuf,
-    /// The node agent's port, used to detect a legacy agent that does not know about the resolver process.
-    pub agent_port: Option<u16>,
 }
 
 impl ResolverLauncher {
@@ -43,7 +41,6 @@ impl ResolverLauncher {
             program: format!("/proc/{}/exe", std::process::id()).into(),
             arguments: vec![process::COMMAND.to_owned()],
             directory: directory.into(),
-            agent_port: None,
         }
     }
 

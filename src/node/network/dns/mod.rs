@@ -6,7 +6,6 @@ mod caches;
 mod exchange;
 mod forwarder;
 mod launch;
-mod legacy_agent;
 mod lookup;
 mod metrics;
 pub mod process;

@@ -1,7 +1,6 @@
 //! The resolver process, a re-exec of this binary. It outlives the agent that started it and keeps the last state it
 //! was sent, so DNS keeps working while the agent is down.
 
-use crate::dns::legacy_agent;
 use crate::dns::protocol::{self, ControlRequest, ControlResponse};
 use crate::dns::server::{ServerState, serve_tcp, serve_udp};
 use crate::interface::ServiceUpdate;
@@ -12,7 +11,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU16, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::net::{TcpListener, UdpSocket, UnixListener, UnixStream};
 
 /// The subcommand that runs this binary as the node's resolver.
@@ -77,13 +76,7 @@ async fn run(sockets: Arc<Sockets>, directory: &Path) -> io::Result<()> {
     socket2::SockRef::from(&sockets.control).listen(128)?;
     let control = UnixListener::from_std(sockets.control.try_clone()?.into())?;
 
-    let resolver = Arc::new(Resolver {
-        sockets,
-        state: Arc::default(),
-        is_serving: AtomicBool::new(false),
-        agents: AtomicUsize::new(0),
-        agent_port: AtomicU16::new(0),
-    });
+    let resolver = Arc::new(Resolver { sockets, state: Arc::default(), is_serving: AtomicBool::new(false) });
     tracing::info!(directory = %directory.display(), "DNS resolver started; waiting for configuration");
 
     loop {
@@ -103,28 +96,15 @@ struct Resolver {
     sockets: Arc<Sockets>,
     state: Arc<ServerState>,
     is_serving: AtomicBool,
-    /// Number of connected agents.
-    agents: AtomicUsize,
-    /// The node agent's port; 0 if unknown.
-    agent_port: AtomicU16,
 }
 
 impl Resolver {
     async fn serve_agent(self: Arc<Self>, mut agent: UnixStream) {
-        self.agents.fetch_add(1, Ordering::Relaxed);
         while let Ok(request) = protocol::read::<ControlRequest>(&mut agent).await {
             let response = self.handle(request);
             if protocol::write(&mut agent, &response).await.is_err() {
                 break;
             }
-        }
-
-        // The agent has disconnected; keep serving.
-        let port = self.agent_port.load(Ordering::Relaxed);
-        let is_alone = || self.agents.load(Ordering::Relaxed) == 0;
-        if self.agents.fetch_sub(1, Ordering::Relaxed) == 1 && port != 0 && legacy_agent::detect(port, is_alone).await {
-            tracing::info!("exiting: an older agent that serves DNS itself is running");
-            std::process::exit(0);
         }
     }
 
@@ -145,7 +125,6 @@ impl Resolver {
                 self.state.table.write().configure(&names.domain, names.address.ip(), names.ranges, hosts);
                 self.state.table.write().set_stub_domains(names.outside.stub_domains.keys().map(String::as_str));
                 self.state.forwarder.configure(&names.outside);
-                self.agent_port.store(names.agent.unwrap_or_default(), Ordering::Relaxed);
             }
             ControlRequest::Services(services) => {
                 let is_full = matches!(services, ServiceUpdate::All(_));

@@ -38,8 +38,6 @@ pub struct ResolverConfig {
     pub ranges: Vec<IpNet>,
     /// How names outside the cluster are resolved.
     pub outside: ExternalDnsConfig,
-    /// The node agent's port.
-    pub agent: Option<u16>,
 }
 
 /// The requested data, if any, or an error message. It is text, so that every version can read it.

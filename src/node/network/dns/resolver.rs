@@ -62,7 +62,6 @@ impl Resolver {
             domain: node.cluster_domain.clone(),
             ranges: node.families.iter().flat_map(|family| [family.service_cidr, family.cluster_cidr]).collect(),
             outside: external_dns,
-            agent: self.launcher.agent_port,
         };
         self.send_command(Command::Configure(config)).await
     }

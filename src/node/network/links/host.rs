@@ -72,25 +72,6 @@ fn enable_forwarding(family: IpFamily, uplink: &str) -> Result<(), NetworkError>
     }
 }
 
-/// Undoes a setting of earlier versions that made every TCP connection of the host time out after 14 s without a
-/// response.
-pub async fn reset_tcp_rto_max(namespace: &Namespace) -> Result<(), NetworkError> {
-    const SETTING: &str = "net/ipv4/tcp_rto_max_ms";
-    const LEGACY_VALUE: &str = "1000";
-    /// Two minutes (RFC 6298).
-    const KERNEL_DEFAULT: &str = "120000";
-
-    namespace
-        .run(|| {
-            if sysctl::has_value(SETTING, LEGACY_VALUE) {
-                sysctl::set_best_effort(SETTING, KERNEL_DEFAULT)
-            } else {
-                Ok(())
-            }
-        })
-        .await
-}
-
 fn is_service_route(route: &Route, configs: &[FamilyConfig]) -> bool {
     let is_pod_route =
         route.pod_traffic_only || configs.iter().any(|config| config.cluster_cidr.contains(&route.destination));

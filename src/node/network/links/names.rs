@@ -60,7 +60,7 @@ mod tests {
     #[test]
     fn an_alias_is_read_back() {
         let ips: Vec<IpAddr> = vec!["10.244.1.7".parse().unwrap(), "fd00:244:1::7".parse().unwrap()];
-        assert_eq!(alias("u", &ips[..1]), "u 10.244.1.7", "compatible with the format of early versions");
+        assert_eq!(alias("u", &ips[..1]), "u 10.244.1.7");
         for ips in [&ips[..], &ips[..1], &ips[1..]] {
             assert_eq!(parse_alias(&alias("u id", ips)), Some(("u id".to_owned(), ips.to_vec())));
         }

@@ -242,9 +242,6 @@ impl PodNetworkState {
 impl Network for LinuxNetwork {
     async fn configure(&self, node: &NodeNetwork) -> Result<(), NetworkError> {
         let families = FamilyConfig::from_node(node)?;
-        if self.with_tables(ServiceTables::is_legacy).await? {
-            host::reset_tcp_rto_max(&self.namespace).await?;
-        }
 
         {
             let mut pods = self.pods.lock().await;

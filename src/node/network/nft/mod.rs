@@ -17,7 +17,6 @@ pub use error::NftError;
 pub use events::{TcpEvent, TcpEvents, established_flows};
 pub use expr::{Expr, Header, MetaKey, Verdict, reg};
 pub use op::{
-    BaseChain, ChainPolicy, Data, DataType, Element, Expiry, FilterHook, Hook, Op, Set, SetKind, TABLE_COMMENT,
-    parse_comment,
+    BaseChain, ChainPolicy, Data, DataType, Element, Expiry, FilterHook, Hook, Op, Set, SetKind, parse_comment,
 };
 pub use socket::{Family, NetlinkMessage, NftSocket, parse_messages};

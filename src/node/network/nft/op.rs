@@ -203,7 +203,7 @@ impl fmt::Display for Op {
     }
 }
 
-/// The comment of raftsman's tables in `nft list ruleset`. Tables of the earliest versions have none.
+/// The comment of raftsman's tables in `nft list ruleset`.
 pub const TABLE_COMMENT: &str = "kept by raftsman: changes are undone";
 
 /// Element lists are split at this size, because an attribute's length field has 16 bits.

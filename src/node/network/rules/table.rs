@@ -4,8 +4,8 @@ use crate::interface::{
     HostPort, IpFamily, KernelError, MissingFeature, NetworkError, Protocol, ServiceEntry, ServiceKey, ServiceUpdate,
 };
 use crate::nft::{
-    Attrs, Data, Element, Expiry, Expr, FlowSelection, NftError, NftSocket, Op, TABLE_COMMENT, Verdict, attribute,
-    attributes, delete_flows, parse_comment,
+    Attrs, Data, Element, Expiry, Expr, FlowSelection, NftError, NftSocket, Op, Verdict, attribute, attributes,
+    delete_flows,
 };
 use crate::rules::balance::balancer_ops;
 use crate::rules::family_config::FamilyConfig;
@@ -20,8 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// `NFNL_SUBSYS_NFTABLES << 8 | NFT_MSG_GETTABLE` and `NFT_MSG_GETSETELEM`.
-const GET_TABLE: u16 = (10 << 8) | 1;
+/// `NFNL_SUBSYS_NFTABLES << 8 | NFT_MSG_GETSETELEM`.
 const GET_ELEMENTS: u16 = (10 << 8) | 13;
 
 /// Unused chains are harmless, so this many are tolerated before they are deleted.
@@ -89,18 +88,6 @@ impl ServiceTable {
 
     fn exists(&mut self) -> Result<bool, NftError> {
         self.socket.has_table(self.family.into(), &self.name)
-    }
-
-    /// Whether the kernel's table was created by one of the earliest versions.
-    pub fn is_legacy(&mut self) -> Result<bool, NetworkError> {
-        let mut table_comment = None;
-        let result = self.socket.dump(self.family.into(), GET_TABLE, &Attrs::default(), "list tables", |_, table| {
-            if attribute(table, 1).is_some_and(|name| name.strip_suffix(&[0]) == Some(self.name.as_bytes())) {
-                table_comment = Some(attribute(table, 6).and_then(parse_comment));
-            }
-        });
-        result.map_err(|error| self.error(error))?;
-        Ok(table_comment.is_some_and(|comment| comment.as_deref() != Some(TABLE_COMMENT)))
     }
 
     /// Installs the static rules. A table left by an earlier process keeps serving until the Services are known.

@@ -27,11 +27,6 @@ impl ServiceTables {
         self.0[0].probe()
     }
 
-    /// Whether the kernel's table was created by one of the earliest versions.
-    pub fn is_legacy(&mut self) -> Result<bool, NetworkError> {
-        self.0[0].is_legacy()
-    }
-
     /// Installs the static rules for the node's families.
     pub fn configure(&mut self, configs: &[FamilyConfig]) -> Result<(), NetworkError> {
         for table in &mut self.0 {

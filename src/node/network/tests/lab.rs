@@ -160,7 +160,6 @@ pub fn resolver(netns: &Netns) -> ResolverLauncher {
         program: env!("CARGO_BIN_EXE_raftsman-test-resolver").into(),
         arguments: Vec::new(),
         directory: netns.path().with_extension("names"),
-        agent_port: None,
     }
 }
 

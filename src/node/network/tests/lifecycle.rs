@@ -354,31 +354,3 @@ async fn a_process_inside_its_namespace_needs_no_path() {
     assert_eq!(attached.1, [PodAddresses { uid: "u".to_owned(), ips: attached.0 }]);
     assert_eq!(lab.outside.inventory().await, before);
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn resets_tcp_rto_max_only_if_left_by_old_version() {
-    let mut lab = Lab::new(1).await;
-    let path = "/proc/sys/net/ipv4/tcp_rto_max_ms";
-    let read = |lab: &Lab| lab.hosts[0].netns.run(move || std::fs::read_to_string(path).ok());
-    let Some(default) = read(&lab) else { return };
-    assert_eq!(default.trim(), "120000", "the host keeps the kernel's default");
-
-    let set = |lab: &Lab| lab.hosts[0].netns.run(move || std::fs::write(path, "1000").unwrap());
-    // Simulate what an early version left: its sysctl value, and a table without a comment.
-    lab.hosts[0].network.teardown().await.unwrap();
-    let table = ["add", "table", "ip", "raftsman"];
-    if lab.hosts[0].netns.run(move || run_optional_tool("nft", &table)).is_none() {
-        return;
-    }
-
-    set(&lab);
-    lab.hosts[0].configure_network().await;
-    assert_eq!(read(&lab).unwrap(), default);
-    lab.serve(&[]).await;
-
-    // From now on, a changed value is deliberate and must be kept.
-    set(&lab);
-    lab.hosts[0].restart().await;
-    lab.hosts[0].configure_network().await;
-    assert_eq!(read(&lab).unwrap().trim(), "1000");
-}

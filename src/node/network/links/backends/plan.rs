@@ -39,7 +39,7 @@ pub fn plan(
     let mut plan = Plan::default();
     let first = active.get(&desired);
     let others = active.iter().filter(|name| **name != desired);
-    let mut usable: Vec<BackendName> = first.into_iter().chain(others).copied().collect();
+    let usable: Vec<BackendName> = first.into_iter().chain(others).copied().collect();
 
     let is_own = |peer: &&PeerNode| {
         context
@@ -48,13 +48,6 @@ pub fn plan(
             .any(|config| peer.ips.contains(&config.node_ip) || peer.pod_cidr(config.family) == Some(config.pod_cidr))
     };
     let others: Vec<&PeerNode> = peers.iter().filter(|peer| !is_own(peer)).collect();
-
-    // Nodes that predate backends support only host-gw. It needs no interface, and is no less secure than VXLAN, which
-    // does not encrypt either.
-    let is_older = |peer: &&PeerNode| peer.reach == Reachability::host_gw_only();
-    if desired == BackendName::Vxlan && !usable.contains(&BackendName::HostGw) && others.iter().any(is_older) {
-        usable.push(BackendName::HostGw);
-    }
 
     for peer in &others {
         match choose_path(context, &usable, peer) {
@@ -161,15 +154,6 @@ pub(super) mod tests {
 
     fn paths(plan: &Plan) -> Vec<(&str, BackendName)> {
         plan.paths.iter().map(|(name, (backend, _))| (name.as_str(), *backend)).collect()
-    }
-
-    #[test]
-    fn reaches_legacy_nodes_through_host_gw() {
-        let own = family_configs(1);
-        let peers = [peer_with(2, &[Vxlan], &[Vxlan]), peer(3)];
-        let plan = plan(&context(&own), Vxlan, &BTreeSet::from([Vxlan]), &peers);
-        assert_eq!(paths(&plan), [("n2", Vxlan), ("n3", HostGw)]);
-        assert_eq!(plan.unreachable, []);
     }
 
     #[test]
