@@ -11,7 +11,7 @@ use std::time::Duration;
 
 const SIZE: usize = 4096;
 
-/// The content of a page. Its users define the meaning; the layout is shared with older supervisors.
+/// The content of a page. Its users define the meaning; the layout is fixed, because supervisors outlive an upgrade.
 #[repr(C)]
 #[derive(Debug)]
 pub struct PageFields {

@@ -42,7 +42,8 @@ fn resize_action(input: &PlanInput<'_>, kind: ContainerKind, container: &Contain
         let mut policies = container.resize_policy.iter().flatten();
         policies.any(|policy| policy.resource_name == resource && policy.restart_policy == "RestartContainer")
     };
-    // Earlier versions gave a container without a CPU request the minimum shares. Correcting that restarts nothing.
+    // Without a CPU request, the shares are derived and not a resize. They differ in a container that release 0.1 started,
+    // which must run on.
     let has_cpu_request = resources::container_amounts(input.pod, container).cpu_request.is_some();
     let cpu_resized = cpu_changed && (has_cpu_request || current.cpu_quota != requested.cpu_quota);
 

@@ -29,7 +29,7 @@ pub fn adopt(state: &mut PodWorkerState, pod: &Pod, observed: Option<&ObservedPo
         };
 
         let container_state = state.container_mut(&container.name);
-        // Instances from earlier versions record no image.
+        // The stored record of an instance that release 0.1 started may name no image. That must not restart it.
         let image = Some(run.image.clone()).filter(|image| !image.is_empty()).or_else(|| container.image.clone());
         container_state.images.insert(run.attempt, image.unwrap_or_default());
 

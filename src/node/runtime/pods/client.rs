@@ -4,6 +4,7 @@ use crate::interface::RuntimeError;
 use crate::supervisor::protocol::{Reply, Request, SOCKET};
 use crate::supervisor::wire::{FrameReader, encode_frame};
 use raftsman_sys as sys;
+use serde::Serialize;
 use std::io;
 use std::os::fd::{OwnedFd, RawFd};
 use std::path::Path;
@@ -29,7 +30,7 @@ impl Client {
     }
 
     /// Sends a request with descriptors.
-    pub(crate) async fn send(&mut self, request: &Request, fds: &[RawFd]) -> io::Result<()> {
+    pub(crate) async fn send(&mut self, request: &impl Serialize, fds: &[RawFd]) -> io::Result<()> {
         let bytes = encode_frame(request)?;
         let mut sent = 0;
         while sent < bytes.len() {
@@ -73,7 +74,7 @@ impl Client {
     }
 
     /// Sends a request and waits for its reply.
-    pub(crate) async fn call(&mut self, request: &Request, fds: &[RawFd]) -> Result<Reply, RequestError> {
+    pub(crate) async fn call(&mut self, request: &impl Serialize, fds: &[RawFd]) -> Result<Reply, RequestError> {
         let exchange = async {
             self.send(request, fds).await?;
             self.receive().await?.ok_or_else(|| io::Error::from(io::ErrorKind::ConnectionReset))

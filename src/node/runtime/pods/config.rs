@@ -99,7 +99,7 @@ impl PodPaths {
         self.directory.join(crate::supervisor::protocol::CONTAINERS).join(id)
     }
 
-    /// Where earlier versions kept a container's log.
+    /// Where the log is of a container whose stored record names none, as release 0.1 wrote them.
     pub(crate) fn legacy_log(&self, name: &str, attempt: u32) -> PathBuf {
         self.directory.join("logs").join(name).join(format!("{attempt}.log"))
     }

@@ -208,7 +208,8 @@ fn check_seccomp_support(paths: &PodPaths, context: &str) -> Result<(), RuntimeE
         return Ok(());
     }
 
-    let reason = "the pod was started by a version that does not support Localhost seccomp profiles: recreate the pod";
+    let reason =
+        "the pod's supervisor is older than 0.2.0 and would ignore the Localhost seccomp profile: recreate the pod";
     Err(RuntimeError::Transient(format!("{context}: {reason}")))
 }
 

@@ -7,7 +7,7 @@ use crate::pods::{client, status};
 use crate::supervisor::protocol::{FencingConfig, Request};
 use crate::supervisor::record;
 
-/// The pod's record changes only after its supervisor has agreed, which one from release 0.1.0 does not.
+/// The pod's record changes only after its supervisor has agreed.
 pub(crate) async fn start(inner: &Inner, uid: &str, epoch: u32) -> Result<(), RuntimeError> {
     let _lock = inner.lock_pod(uid).await;
     request_fencing(inner, uid, epoch).await?;

@@ -183,8 +183,13 @@ impl LocalPods {
 
         let mut unreleased: Vec<String> = status::uids(&inner.config)?;
         unreleased.retain(|uid| !inner.config.pod(uid).released().exists());
-        let starts = unreleased.into_iter().map(|uid| crate::pods::monitor::watch(inner.clone(), uid));
+        let starts = unreleased.iter().map(|uid| crate::pods::monitor::watch(inner.clone(), uid.clone()));
         futures::future::join_all(starts).await;
+
+        // In the background, because a stopped supervisor would delay the agent's start.
+        for uid in unreleased {
+            raftsman_util::task::spawn(crate::pods::outdated::report(inner.config.pod(&uid), uid));
+        }
 
         Ok(Self { inner, _monitor_guard: monitor_guard })
     }

@@ -22,6 +22,7 @@ mod mount_guard;
 mod mounts;
 mod nursery;
 mod oci;
+mod outdated;
 mod pidfd;
 mod pipes;
 mod purge;

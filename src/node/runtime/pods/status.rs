@@ -72,7 +72,7 @@ pub(crate) struct ContainerRecord {
     pub cgroup: String,
     /// The image's stop signal.
     pub stop_signal: String,
-    /// The log path. Absent in records of earlier versions, which kept the log in the pod's directory.
+    /// The log path. Absent in stored records of release 0.1, which kept the log in the pod's directory.
     #[serde(default)]
     pub log: Option<PathBuf>,
     pub created_at: SystemTime,

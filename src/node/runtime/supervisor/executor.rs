@@ -30,7 +30,7 @@ pub(crate) const LATE_DEV: &str = "/.host-dev";
 /// Why a process failed to start.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StartFailure {
-    /// 128, as with containerd. Supervisors of earlier releases send 127 for a program that was not found.
+    /// 128, as with containerd.
     pub code: i32,
     pub message: String,
 }

@@ -3,8 +3,7 @@
 //! libcontainer's init process waits for the start signal without a timeout. Until execve it shares the supervisor's
 //! listener and connections, so the agent's requests on them would neither get a reply nor fail.
 //!
-//! This does not help if the forked process is frozen, or the supervisor is from an older release. Requests in flight
-//! can then wait for their timeout of 60 s.
+//! This does not help if the forked process is frozen. Requests in flight can then wait for their timeout of 60 s.
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::prctl::set_pdeathsig;

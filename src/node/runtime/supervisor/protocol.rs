@@ -1,19 +1,22 @@
 //! The protocol between agent and supervisor, and the names of the pod's state files.
 //!
-//! This is a compatibility contract. A supervisor outlives the agent that started it, so a new agent talks to old
-//! supervisors and reads their files. Therefore:
+//! This is a compatibility contract. A supervisor outlives the agent that started it, so an agent talks to supervisors of
+//! the previous release, and after a rollback to those of the next one. It also reads the files of every release. Therefore:
 //! - Fields are only ever added, each with a default that preserves the previous behaviour. Serialized names never
 //!   change.
 //! - Unknown fields are ignored.
 //! - An old supervisor may reject a new request.
 //!
-//! `pods/golden/` holds samples written by earlier versions.
+//! `pods/golden/` holds samples of the first release, which every later one must read and write.
 
 use crate::interface::{Exit, FencedVolume};
 use libcontainer::oci_spec::runtime::Process;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use std::time::SystemTime;
+
+/// Tells an agent what a running supervisor supports. Supervisors up to release 0.2.0 record none, which reads as 0.
+pub(crate) const REVISION: u32 = 1;
 
 /// The pod's boot record, written by the agent before it starts the supervisor.
 pub(crate) const BOOT_FILE: &str = "boot.json";
@@ -168,7 +171,7 @@ pub(crate) struct StartContainer {
     pub cgroup: String,
     /// The unpacked layers, topmost first.
     pub layers: Vec<PathBuf>,
-    /// The directory of the layers, for supervisors of earlier versions.
+    /// The directory of the layers. Unused, but a supervisor of 0.2.0 rejects a request without it.
     pub layers_root: PathBuf,
     pub log: PathBuf,
     pub privileges: Privileges,
@@ -208,7 +211,7 @@ pub(crate) struct StartExec {
     pub cwd: String,
     /// Which of stdin, stdout and stderr are sent as descriptors, in that order. None are with a terminal.
     pub streams: [bool; 3],
-    /// Do not kill the command when the connection closes. Earlier supervisors ignore this.
+    /// Do not kill the command when the connection closes.
     #[serde(default)]
     pub outlives_agent: bool,
 }

@@ -30,7 +30,7 @@ fn read_files(dir: &Path, referenced: BTreeSet<(String, String)>) -> Result<EnvF
 
     for (volume, path) in referenced {
         let failed = |source| SpecError::EnvFile { volume: volume.clone(), path: path.clone(), source };
-        // A pod stored by an earlier version may have any string here.
+        // A stored pod may predate the validation of this name, which becomes part of a path.
         if !raftsman_apimachinery::format::dns_label(&volume).is_empty() {
             return Err(failed(EnvFileError::InvalidVolumeName));
         }

@@ -13,7 +13,7 @@ use crate::supervisor::container::{self, Container};
 use crate::supervisor::fence::Fence;
 use crate::supervisor::log::Stream;
 use crate::supervisor::namespaces::Sandbox;
-use crate::supervisor::protocol::{BootConfig, CONTAINERS, PROCESS_FILE, ProcessId, Reply, Request, SOCKET};
+use crate::supervisor::protocol::{BootConfig, CONTAINERS, PROCESS_FILE, ProcessId, REVISION, Reply, Request, SOCKET};
 use crate::supervisor::userns::UserNamespace;
 use crate::supervisor::{log, log_error, record};
 use adoption::PendingAdoptions;
@@ -43,9 +43,13 @@ pub(crate) struct SupervisorProcesses {
     /// The fence guard of a fenced pod.
     #[serde(default)]
     pub guard: Option<ProcessId>,
-    /// The supervisor supports `Localhost` seccomp profiles. Earlier ones would start such containers unconfined.
+    /// The supervisor supports `Localhost` seccomp profiles. An agent starts no such container without this, because a
+    /// supervisor of release 0.1 that was left running might start it unconfined.
     #[serde(default)]
     pub own_seccomp: bool,
+    /// The supervisor's [`REVISION`].
+    #[serde(default)]
+    pub revision: u32,
 }
 
 /// Identifies an event source of the poll loop.
@@ -158,8 +162,13 @@ impl Server {
         listener.set_nonblocking(true)?;
 
         let guard = fence.as_ref().map(Fence::guard);
-        let processes =
-            SupervisorProcesses { supervisor: ProcessId { pid, start_time }, pause, guard, own_seccomp: true };
+        let processes = SupervisorProcesses {
+            supervisor: ProcessId { pid, start_time },
+            pause,
+            guard,
+            own_seccomp: true,
+            revision: REVISION,
+        };
         record::write_volatile(&directory.join(PROCESS_FILE), &processes)?;
 
         if let Some(guard) = earlier.and_then(|earlier| earlier.guard) {
