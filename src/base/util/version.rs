@@ -1,7 +1,7 @@
 //! The version of the running binary.
 //!
 //! A version is a semantic version whose build metadata tells builds of one release apart: the commit, `dirty` if the sources
-//! differed from it, and `trial` for a trial build. An example is `0.2.0+1a2b3c4d.trial`. Release 0.1.0 has no metadata.
+//! differed from it, and `trial` for a trial build. An example is `0.3.0+1a2b3c4d.trial`.
 
 use std::sync::OnceLock;
 
@@ -40,7 +40,7 @@ mod tests {
         for version in ["0.2.0+trial", "v0.2.0+1a2b3c4d.trial", "raftsman 0.2.0+1a2b3c4d.dirty.trial\n"] {
             assert!(is_trial(version), "{version}");
         }
-        for version in ["", "0.1.0", "0.2.0+1a2b3c4d", "0.2.0-trial", "0.2.0+trials"] {
+        for version in ["", "0.2.0", "0.2.0+1a2b3c4d", "0.2.0-trial", "0.2.0+trials"] {
             assert!(!is_trial(version), "{version}");
         }
     }

@@ -3,21 +3,17 @@
 use crate::digests::{PodDigest, digest_of};
 use crate::policies::{PolicyUpdate, PolicyUpdates};
 use crate::references::{CLAIMS, VOLUMES, secrets_of, volume_of};
-use crate::shared::BATCHED;
-use bytes::Bytes;
 use k8s_openapi::api::core::v1::PersistentVolume;
 use raftsman_api::backend::SETTINGS_RESOURCE;
 use raftsman_api::certificates::TRUST_BUNDLES;
 use raftsman_api::devices;
 use raftsman_api::federation::CLUSTER_NETWORKS;
 use raftsman_api::load_balancer::RESERVATIONS;
-use raftsman_api::volumes::{TOKEN_VOLUME_PREFIX, VOLUME_NODE_INDEX, is_bound_to};
-use raftsman_apimachinery::value::{At, list_mut, set};
+use raftsman_api::volumes::{VOLUME_NODE_INDEX, is_bound_to};
 use raftsman_config::DNS_CONFIG_MAP;
 use raftsman_decode::decoded;
 use raftsman_proto::v1::{Delete, MasterMessage, Put, Synced, UnchangedObjects, master_message::Message};
 use raftsman_state::{Change, Compacted, Key, Object, Resource, View};
-use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
 
@@ -27,7 +23,7 @@ const NAMESPACES: &str = "namespaces";
 const NODES: &str = "nodes";
 const PODS: &str = "pods";
 
-/// Small resources that are sent to every node in full and at once. The large ones are [`BATCHED`].
+/// Small resources that are sent to every node in full and at once. The large ones are [`crate::shared::BATCHED`].
 pub(crate) static BROADCAST: LazyLock<[Resource; 12]> = LazyLock::new(|| {
     [
         raftsman_pki::CA_RECORDS,
@@ -139,12 +135,6 @@ pub struct Feed {
     watched: BTreeSet<Key>,
     gained: Vec<Key>,
     lost: Vec<Key>,
-    /// The agent mounts service account tokens.
-    supports_tokens: bool,
-    /// The agent enforces network policies.
-    supports_policies: bool,
-    /// The agent receives [`BATCHED`] resources in batches, and not from this feed.
-    supports_batches: bool,
     /// Network policy updates to send with the next messages.
     policy_updates: PolicyUpdates,
     /// Empty after the first sync.
@@ -155,7 +145,6 @@ impl Feed {
     /// A feed that has sent nothing.
     pub fn new(node: &str) -> Self {
         let (pods, sent, watched, gained, lost) = Default::default();
-        let (supports_policies, policy_updates) = Default::default();
 
         Self {
             node: node.to_owned(),
@@ -166,47 +155,15 @@ impl Feed {
             watched,
             gained,
             lost,
-            supports_tokens: true,
-            supports_policies,
-            supports_batches: false,
-            policy_updates,
+            policy_updates: PolicyUpdates::default(),
             offer: Offer::default(),
         }
-    }
-
-    /// For an older agent, which would not start a pod that has a service account token.
-    pub fn without_tokens(self) -> Self {
-        Self { supports_tokens: false, ..self }
-    }
-
-    /// For an agent that enforces network policies.
-    pub fn with_policies(self) -> Self {
-        Self { supports_policies: true, ..self }
-    }
-
-    /// For an agent that reads batches.
-    pub fn with_batches(self) -> Self {
-        Self { supports_batches: true, ..self }
     }
 
     /// For a node that holds the objects with these digests.
     pub fn with_held_objects(self, mut held: Vec<u64>) -> Self {
         held.sort_unstable();
         Self { offer: Offer { held, unchanged: Vec::new() }, ..self }
-    }
-
-    pub fn has_batches(&self) -> bool {
-        self.supports_batches
-    }
-
-    /// The resources that this feed sends in full.
-    fn whole_resources(&self) -> impl Iterator<Item = &'static Resource> + use<> {
-        let batched: &'static [Resource] = if self.supports_batches { &[] } else { BATCHED.as_slice() };
-        BROADCAST.iter().chain(batched)
-    }
-
-    pub fn has_policies(&self) -> bool {
-        self.supports_policies
     }
 
     pub fn set_policy_updates(&mut self, updates: PolicyUpdates) {
@@ -217,12 +174,6 @@ impl Feed {
         &self.node
     }
 
-    fn put_pod(&self, pod: &Object) -> MasterMessage {
-        let json = pod.json();
-        let stripped = if self.supports_tokens { None } else { without_token(&json) };
-        put_json(pod, stripped.unwrap_or(json))
-    }
-
     /// A full snapshot, ending with `Synced`.
     pub fn full(&mut self, view: &View) -> Vec<MasterMessage> {
         let PolicyUpdates { puts, deletes } = std::mem::take(&mut self.policy_updates);
@@ -230,7 +181,7 @@ impl Feed {
 
         self.pods.clear();
         self.sent.clear();
-        for resource in self.whole_resources() {
+        for resource in BROADCAST.iter() {
             out.extend(view.list(resource, None).filter_map(|object| self.offer.put_unless_held(object)));
         }
 
@@ -272,7 +223,7 @@ impl Feed {
         // Policies are added before the pods that they isolate, and removed after them.
         let PolicyUpdates { puts, deletes } = std::mem::take(&mut self.policy_updates);
         let mut out: Vec<MasterMessage> = puts.into_iter().map(|update| from_policies(update, view)).collect();
-        for resource in self.whole_resources().filter(|resource| has_changed(view, resource, self.cursor)) {
+        for resource in BROADCAST.iter().filter(|resource| has_changed(view, resource, self.cursor)) {
             out.extend(view.changes_after(resource, self.cursor)?.map(|change| event(change)));
         }
 
@@ -310,7 +261,7 @@ impl Feed {
                     let digest = PodDigest::of(pod, previous.as_ref()).clone();
                     changes_references |= previous.is_none_or(|previous| previous.references != digest.references);
                     if !self.offer.accept(|| digest.digest) {
-                        puts.push(self.put_pod(pod));
+                        puts.push(put(pod));
                     }
                     SentPod { version: Version::of(pod), digest }
                 }
@@ -370,7 +321,7 @@ impl Feed {
         needed.extend(self.pods.keys().map(|pod| Key::new(&namespaces, "", pod.namespace())));
         let (namespace, name) = DNS_CONFIG_MAP;
         needed.insert(Key::new(&Resource::from("configmaps"), namespace, name));
-        needed.extend(self.supports_batches.then(|| node_key(&self.node)));
+        needed.insert(node_key(&self.node));
 
         let watched = needed.iter().cloned().chain(named.into_iter().map(|(key, _)| key)).collect();
         References { needed, watched }
@@ -389,30 +340,14 @@ fn from_policies(update: PolicyUpdate, view: &View) -> MasterMessage {
 }
 
 fn put(object: &Object) -> MasterMessage {
-    put_json(object, object.json())
-}
-
-fn put_json(object: &Object, json: Bytes) -> MasterMessage {
     let message = Message::Put(Put {
         resource: object.key.resource.to_string(),
         namespace: object.key.namespace().to_owned(),
         name: object.key.name().to_owned(),
         revision: object.revision,
-        json,
+        json: object.json(),
     });
     MasterMessage { message: Some(message) }
-}
-
-/// The pod without its injected service account token; `None` if it has none.
-fn without_token(pod: &[u8]) -> Option<Bytes> {
-    let mut pod: Value = serde_json::from_slice(pod).ok()?;
-    let token_volume = list_mut(&mut pod, "spec.volumes")
-        .iter_mut()
-        .find(|item| item.text("name").starts_with(TOKEN_VOLUME_PREFIX))?;
-    let kept = token_volume.list("projected.sources").iter().filter(|source| !source.has("serviceAccountToken"));
-    let kept: Vec<Value> = kept.cloned().collect();
-    set(token_volume, "projected.sources", kept);
-    Some(pod.to_string().into())
 }
 
 fn delete(key: &Key, revision: u64) -> MasterMessage {

@@ -48,7 +48,7 @@ impl LineageCheck {
         let origin = origin(&view).ok_or_else(|| Status::unavailable("this master has no data yet"))?;
         let followed = followed.map(|followed| Lineage { origin: followed.origin, epoch: followed.epoch });
 
-        let Err(conflict) = may_follow(followed.as_ref(), Some(&origin), view.epoch()) else {
+        let Err(conflict) = may_follow(followed.as_ref(), &origin, view.epoch()) else {
             self.rejected.lock().remove(node);
             return Ok(());
         };

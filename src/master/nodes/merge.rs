@@ -1,9 +1,7 @@
 //! Merges a node's reports into Pod and Node objects. Pure functions over JSON.
 
 use raftsman_api::fencing;
-use raftsman_api::load_balancer::HOST_PORTS_ANNOTATION;
 use raftsman_api::pod::RESIZE_CONDITIONS;
-use raftsman_api::volumes::DELETES_ON_ORDER;
 use serde_json::{Map, Value, json};
 
 /// The pod with the agent's status merged in; `None` if the report is for another pod of the same name.
@@ -112,12 +110,6 @@ pub fn node_metadata(node: &Value, reported: &Value) -> Value {
         all.extend(own.clone());
         // An annotation reported as empty is removed.
         all.retain(|key, value| *value != "" || field == "labels" || !own.contains_key(key));
-        // A downgraded agent no longer reports these. It would never respond to a delete order, and fences no volume.
-        for key in [DELETES_ON_ORDER, HOST_PORTS_ANNOTATION, fencing::FENCED_VOLUMES_ANNOTATION] {
-            if !own.contains_key(key) {
-                all.remove(key);
-            }
-        }
         merged["metadata"][field] = Value::Object(all);
     }
     merged
@@ -196,15 +188,6 @@ mod tests {
         let reported = json!({"metadata": {"annotations": {"a": "", "d": "4"}}});
         let expected = json!({"b": "", "c": "3", "d": "4"});
         assert_eq!(node_metadata(&node, &reported)["metadata"]["annotations"], expected);
-    }
-
-    #[test]
-    fn a_downgraded_agent_gets_no_delete_orders_and_fences_no_volumes() {
-        let annotations = json!({DELETES_ON_ORDER: "true", fencing::FENCED_VOLUMES_ANNOTATION: "{}"});
-        let node = json!({"metadata": {"annotations": annotations}});
-        assert_eq!(node_metadata(&node, &node), node);
-        let downgraded = json!({"metadata": {"annotations": {"a": "1"}}});
-        assert_eq!(node_metadata(&node, &downgraded), downgraded);
     }
 
     #[test]

@@ -23,7 +23,7 @@ pub(crate) fn permitted(user: &UserInfo, name: &str, reported: &Value, stored: O
 
     let is_witness = |node: &Value| meta::annotation(node, WITNESSES_IN_USE_ANNOTATION).is_some();
     if stored.is_some_and(is_witness) && !is_witness(reported) && node["metadata"]["annotations"].is_object() {
-        // A downgraded agent cannot answer as a witness. The empty value removes the annotation.
+        // `without_unreachable_witness` has dropped it from the report. The empty value removes it from the Node.
         node["metadata"]["annotations"][WITNESSES_IN_USE_ANNOTATION] = "".into();
     }
 

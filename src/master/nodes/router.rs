@@ -48,8 +48,6 @@ struct Routes {
     cursor: u64,
     last_id: u64,
     streams: BTreeMap<u64, Arc<Wakeup>>,
-    /// The streams of older agents, which every change to a [`BATCHED`] resource wakes.
-    unbatched: HashSet<u64>,
     /// Streams by node. After a reconnect a node may briefly have two.
     nodes: HashMap<String, HashSet<u64>>,
     /// Streams by the Secrets, ConfigMaps, claims and volumes that their node uses.
@@ -82,13 +80,8 @@ impl Routes {
             view.changes_after(resource, after).map_or(Some(after + 1), |mut all| Some(all.next()?.revision))
         };
         let shared = BROADCAST.iter().filter(is_changed).filter_map(first_change).min();
-        let batched = BATCHED.iter().filter(is_changed).filter_map(first_change).min();
 
         let mut first_revisions: HashMap<u64, u64> = HashMap::new();
-        if let Some(revision) = batched {
-            first_revisions.extend(self.unbatched.iter().map(|id| (*id, revision)));
-        }
-
         let mut compacted = None;
         for resource in ROUTED.iter().filter(is_changed) {
             match view.changes_after(resource, after) {
@@ -109,7 +102,7 @@ impl Routes {
                 .for_each(|(wakeup, first_revision)| wakeup.wake(*first_revision));
         }
 
-        batched.is_some()
+        BATCHED.iter().filter(is_changed).any(|resource| first_change(resource).is_some())
     }
 
     /// Wakes the streams affected by a NetworkPolicy update.
@@ -230,12 +223,6 @@ impl Route {
         }
     }
 
-    /// Also wakes for later changes to [`BATCHED`] resources.
-    pub fn without_batches(self) -> Self {
-        self.router.routes.lock().unbatched.insert(self.id);
-        self
-    }
-
     /// Also subscribes the node to NetworkPolicy updates.
     pub fn with_policies(self) -> Self {
         self.router.routes.lock().policies.join(self.id, &self.node);
@@ -280,7 +267,6 @@ impl Drop for Route {
     fn drop(&mut self) {
         let mut routes = self.router.routes.lock();
         routes.streams.remove(&self.id);
-        routes.unbatched.remove(&self.id);
         routes.policies.leave(self.id);
         self.keys.iter().for_each(|key| remove_route(&mut routes.keys, key, self.id));
         remove_route(&mut routes.nodes, &self.node, self.id);
@@ -314,7 +300,7 @@ mod tests {
     fn change_wakes_only_affected_nodes() {
         let mut state = State::default();
         let router = Arc::new(Router::default());
-        let mut routes = [router.join("n1", 0), router.join("n2", 0).without_batches()];
+        let mut routes = [router.join("n1", 0), router.join("n2", 0)];
         let woken = |state: &State, routes: &[Route; 2]| {
             router.routes.lock().apply_changes(&state.view());
             routes.each_ref().map(|route| route.wait_for_change().now_or_never())
@@ -331,8 +317,8 @@ mod tests {
             "the pod moved from one node to the other"
         );
 
-        let shared = put(&mut state, "services", "s", "");
-        assert_eq!(woken(&state, &routes), [None, Some(shared - 1)], "only an older agent's feed sends Services");
+        put(&mut state, "services", "s", "");
+        assert_eq!(woken(&state, &routes), [None, None], "Services travel in batches");
         let broadcast = put(&mut state, "storage.k8s.io/csidrivers", "d", "");
         assert_eq!(woken(&state, &routes), [Some(broadcast - 1), Some(broadcast - 1)]);
 
@@ -354,7 +340,7 @@ mod tests {
 
         drop(routes);
         let left = router.routes.lock();
-        assert!(left.streams.is_empty() && left.nodes.is_empty() && left.keys.is_empty() && left.unbatched.is_empty());
+        assert!(left.streams.is_empty() && left.nodes.is_empty() && left.keys.is_empty());
     }
 
     #[tokio::test]

@@ -7,8 +7,8 @@ use crate::heartbeats::millis;
 use crate::holder::Holder;
 use crate::outbound::Outbound;
 use crate::reports::Reports;
-use crate::stream::{ACK_TIMEOUT, Resume};
-use crate::{Ack, LineageCheck, Router, TunnelBroker, nat, stream};
+use crate::stream::{ACK_TIMEOUT, OutboundSender, Resume};
+use crate::{Ack, LineageCheck, OutdatedAgents, Router, TunnelBroker, nat, outdated, stream};
 use raftsman_apimachinery::status::Status as ApiStatus;
 use raftsman_apiserver::NodeClients;
 use raftsman_apiserver::auth::PodTokenParams;
@@ -19,11 +19,13 @@ use raftsman_pki::NODES_GROUP;
 use raftsman_proto::v1::masters_server::Masters;
 use raftsman_proto::v1::node_message::Message;
 use raftsman_proto::v1::{
-    NodeMessage, PodCertificateRequest, PodCertificateResponse, PodTokenRequest, PodTokenResponse, RenewRequest,
+    Hello, NodeMessage, PodCertificateRequest, PodCertificateResponse, PodTokenRequest, PodTokenResponse, RenewRequest,
     RenewResponse,
 };
 use raftsman_reconciler::EventRecorder;
+use raftsman_state::View;
 use raftsman_state::store::Members;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
@@ -33,10 +35,9 @@ use tracing::Instrument as _;
 
 /// Timeout for a node's first message.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a node that has seen a later revision waits for this master to reach it.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
-/// The same wait for a node that is served afterwards in any case; shorter than the node's timeout for a first response.
-const ROLLBACK_CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a node that has seen a later revision waits for this master to reach it; shorter than the node's timeout for a
+/// first response.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// State shared by all node streams of this master.
 pub struct NodeStreams {
@@ -51,6 +52,7 @@ pub struct NodeStreams {
     /// Nodes of other clusters are rejected.
     pub cluster_id: String,
     pub lineage: Arc<LineageCheck>,
+    pub outdated: OutdatedAgents,
     /// The current masters, whose addresses are sent to nodes.
     pub masters: watch::Receiver<Arc<Members>>,
     /// Set on a tiebreaker.
@@ -61,7 +63,77 @@ pub struct NodeStreams {
     pub runtime: tokio::runtime::Handle,
 }
 
-/// The gRPC service `EndpointReconciler`.
+/// The stream of an authenticated node, after its `Hello`.
+struct Connection {
+    hello: Hello,
+    identity: Identity,
+    /// The address that the stream comes from.
+    source: Option<IpAddr>,
+    inbound: Streaming<NodeMessage>,
+    out: OutboundSender,
+}
+
+impl NodeStreams {
+    /// Claims the node's name for this host, and serves the stream in the background.
+    async fn accept(self: &Arc<Self>, connection: Connection, view: View) -> Result<(), Status> {
+        let Connection { hello, identity, source, inbound, out } = connection;
+
+        let foreign_source = source
+            .filter(|source| source.to_string() != hello.address && !identity.certificate.addresses.contains(source));
+        let reports =
+            Reports::new(self.api.clone(), &hello.node, self.recorder.clone()).authenticated_as(identity, &view);
+
+        let holder = Holder::new(&hello.node, &hello.address)?;
+        // The error level keeps the span enabled at every log level.
+        let span = tracing::error_span!("node_stream", node = hello.node.as_str());
+        holder.claim(&reports).instrument(span.clone()).await?;
+
+        let feed = Feed::new(&hello.node).with_held_objects(hello.object_digests);
+        let resume = Resume { revision: hello.revision, bucket_digests: hello.bucket_digests };
+
+        // Boxed, because each future that wraps this one would otherwise reserve its size twice.
+        let run = Box::pin(stream::run(self.clone(), feed, resume, inbound, out.clone(), reports.clone(), view));
+        let streams = self.clone();
+        let requests = out.clone();
+        let tunnels = async move {
+            let _registration = streams.tunnels.streams.register(&reports.node, requests);
+            // Boxed, so that its memory is freed once the node is known not to be behind NAT.
+            Box::pin(nat::track(&streams.nodes, &streams.router, &reports, foreign_source)).await;
+            std::future::pending::<()>().await;
+        };
+
+        let serve = async move {
+            tokio::select! {
+                biased; // `run` first queues `Welcome`, against whose masters the node checks tunnel requests.
+                () = run => {}
+                () = tunnels => {}
+            }
+        };
+        let serve = holder.while_holding(self.api.clone(), self.router.clone(), serve, out);
+        self.runtime.spawn(serve.instrument(span));
+
+        Ok(())
+    }
+
+    /// Makes the agent state its release, and then accepts the stream or ends it with the reason.
+    async fn accept_unless_outdated(self: Arc<Self>, mut connection: Connection, view: View) {
+        let out = connection.out.clone();
+        let welcome = stream::welcome(&view, &self.masters.borrow());
+        if out.send(Ok(welcome)).await.is_err() {
+            return;
+        }
+
+        let accepted = async {
+            self.outdated.check(&connection.hello.node, &mut connection.inbound).await?;
+            self.accept(connection, view).await
+        };
+        if let Err(status) = accepted.await {
+            let _ = out.try_send(Err(status));
+        }
+    }
+}
+
+/// The gRPC service `Masters`.
 pub struct MastersService(pub Arc<NodeStreams>);
 
 #[tonic::async_trait]
@@ -88,44 +160,14 @@ impl Masters for MastersService {
         identity.require_current(&view, Role::Node)?;
         self.0.lineage.observe_revision(&hello, &view);
 
-        let foreign_source = source
-            .filter(|source| source.to_string() != hello.address && !identity.certificate.addresses.contains(source));
         let (out, outbound) = mpsc::channel(64);
-        let reports =
-            Reports::new(self.0.api.clone(), &hello.node, self.0.recorder.clone()).authenticated_as(identity, &view);
+        let connection = Connection { hello, identity, source, inbound, out };
 
-        let holder = Holder::new(&hello.node, &hello.address)?;
-        // The error level keeps the span enabled at every log level.
-        let span = tracing::error_span!("node_stream", node = hello.node.as_str());
-        holder.claim(&reports).instrument(span.clone()).await?;
-
-        let feed = Feed::new(&hello.node);
-        let feed = if hello.mounts_tokens { feed } else { feed.without_tokens() };
-        let feed = if hello.enforces_policies { feed.with_policies() } else { feed };
-        let feed = if hello.reads_batches { feed.with_batches() } else { feed };
-        let feed = feed.with_held_objects(hello.object_digests);
-        let resume = Resume { revision: hello.revision, bucket_digests: hello.bucket_digests };
-
-        // Boxed, because each future that wraps this one would otherwise reserve its size twice.
-        let run = Box::pin(stream::run(self.0.clone(), feed, resume, inbound, out.clone(), reports.clone(), view));
-        let streams = self.0.clone();
-        let requests = out.clone();
-        let tunnels = async move {
-            let _registration = streams.tunnels.streams.register(&reports.node, requests, hello.dials_back);
-            // Boxed, so that its memory is freed once the node is known not to be behind NAT.
-            Box::pin(nat::track(&streams.nodes, &streams.router, &reports, foreign_source)).await;
-            std::future::pending::<()>().await;
-        };
-
-        let serve = async move {
-            tokio::select! {
-                biased; // `run` first queues `Welcome`, against whose masters the node checks tunnel requests.
-                () = run => {}
-                () = tunnels => {}
-            }
-        };
-        let serve = holder.while_holding(self.0.api.clone(), self.0.router.clone(), serve, out);
-        self.0.runtime.spawn(serve.instrument(span));
+        if outdated::is_known_to_be_supported(&connection.hello) {
+            self.0.accept(connection, view).await?;
+        } else {
+            self.0.runtime.spawn(self.0.clone().accept_unless_outdated(connection, view));
+        }
 
         Ok(Response::new(Outbound::new(outbound)))
     }
@@ -137,7 +179,12 @@ impl Masters for MastersService {
         let RenewRequest { cluster_id, node, address, lineage } = request.into_inner();
         self.authorize_node(&identity, &cluster_id, &node)?;
         self.0.lineage.admit(&node, lineage).await?;
-        Holder::new(&node, &address)?.check(&self.0.api.store().view())?;
+
+        // An agent whose stream is refused for its release keeps its lease, so that its pods are neither frozen nor
+        // evicted. The oldest such agents name no address.
+        if !address.is_empty() {
+            Holder::new(&node, &address)?.check(&self.0.api.store().view())?;
+        }
 
         let ack = tokio::time::timeout(ACK_TIMEOUT, self.0.relay.heartbeat(&node)).await;
         Ok(Response::new(match ack {
@@ -211,18 +258,15 @@ impl MastersService {
         identity.require_current(&self.0.api.store().view(), Role::Node)
     }
 
-    /// A linearizable view that is not older than what the node has seen.
-    async fn first_view(&self, hello: &raftsman_proto::v1::Hello) -> Result<raftsman_state::View, Status> {
+    /// A linearizable view. It stays behind what the node has seen only if all masters' disks were rolled back, which the
+    /// node detects.
+    async fn first_view(&self, hello: &Hello) -> Result<View, Status> {
         let store = self.0.api.store();
-        let unavailable = |e: raftsman_state::store::StoreError| Status::unavailable(e.to_string());
-        let view = store.read().await.map_err(unavailable)?;
+        let view = store.read().await.map_err(|error| Status::unavailable(error.to_string()))?;
         if view.epoch() != hello.epoch || view.revision() >= hello.revision {
             return Ok(view);
         }
-        if hello.detects_rollback {
-            // A linearizable view stays behind the node only if all masters' disks were rolled back.
-            return Ok(store.at_least(hello.revision, ROLLBACK_CATCH_UP_TIMEOUT).await.unwrap_or(view));
-        }
-        store.at_least(hello.revision, CATCH_UP_TIMEOUT).await.map_err(unavailable)
+
+        Ok(store.at_least(hello.revision, CATCH_UP_TIMEOUT).await.unwrap_or(view))
     }
 }

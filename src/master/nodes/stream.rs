@@ -94,29 +94,17 @@ async fn send_state(
     let closed = || Status::cancelled("the node closed the stream");
 
     // The first sync takes its view after these registrations, so they need no earlier changes.
-    let mut route = router.join(feed.node(), u64::MAX);
-    let mut shared = feed.has_batches().then(|| router.shared.subscribe());
-    if shared.is_none() {
-        route = route.without_batches();
-    }
+    let mut route = router.join(feed.node(), u64::MAX).with_policies();
+    let mut shared = router.shared.subscribe();
 
     let mut health = store.health();
-    let MasterList { masters: addresses, voters } = master_list(&masters.borrow_and_update());
-    let origin = super::lineage::origin(&store.view());
-    let welcome = Down::Welcome(Welcome { epoch: store.view().epoch(), masters: addresses, voters, origin });
-    if !send(out, MasterMessage { message: Some(welcome) }).await {
+    let welcome = welcome(&store.view(), &masters.borrow_and_update());
+    let policies_follow = MasterMessage { message: Some(Down::PoliciesFollow(PoliciesFollow {})) };
+    if !send_all(out, vec![welcome, policies_follow]).await {
         return closed();
     }
 
-    if feed.has_policies() {
-        route = route.with_policies();
-        let follow = Down::PoliciesFollow(PoliciesFollow {});
-        if !send(out, MasterMessage { message: Some(follow) }).await {
-            return closed();
-        }
-    }
-
-    let (first, permit) = first_sync(store, router, &route, &mut feed, shared.as_mut(), resume).await;
+    let (first, permit) = first_sync(store, router, &route, &mut feed, &mut shared, resume).await;
     if !send_first_sync(out, first, permit).await {
         return closed();
     }
@@ -137,7 +125,7 @@ async fn send_state(
                 continue;
             }
             unchanged = route.wait_for_change() => Some(unchanged),
-            () = batches_due(shared.as_ref()) => None,
+            () = shared.changed() => None,
             unready = health.wait_for(|health| !health.ready) => {
                 return Status::unavailable(unready.map_or_else(|_| "stopping".to_owned(), |health| health.reason.clone()));
             }
@@ -148,9 +136,9 @@ async fn send_state(
                 feed.skip_to(unchanged);
                 let view = store.view();
                 router.index_policies(&view).await;
-                own_changes(&view, &route, &mut feed, shared.as_mut())
+                own_changes(&view, &route, &mut feed, &mut shared)
             }
-            None => shared_changes(&feed, shared.as_mut()),
+            None => shared_changes(&feed, &mut shared),
         };
         messages = match next {
             Ok(messages) => messages,
@@ -165,7 +153,7 @@ async fn first_sync<'a>(
     router: &'a Router,
     route: &Route,
     feed: &mut Feed,
-    shared: Option<&mut Subscription<'_>>,
+    shared: &mut Subscription<'_>,
     resume: Resume,
 ) -> (Vec<MasterMessage>, Option<SemaphorePermit<'a>>) {
     let has_unseen_pod = store.view().by_index(POD_NODE, feed.node()).any(|pod| pod.revision > resume.revision);
@@ -182,11 +170,9 @@ async fn first_sync<'a>(
 
     let view = store.view();
     router.index_policies(&view).await;
-    if feed.has_policies() {
-        feed.set_policy_updates(route.policies(&view));
-    }
+    feed.set_policy_updates(route.policies(&view));
 
-    let mut messages = shared.map(|shared| shared.snapshot(&view, &resume.bucket_digests)).unwrap_or_default();
+    let mut messages = shared.snapshot(&view, &resume.bucket_digests);
     messages.extend(feed.full(&view));
     (messages, permit)
 }
@@ -210,33 +196,27 @@ async fn registration_permit<'a>(store: &dyn Store, router: &'a Router, node: &s
     if is_registered { None } else { router.registration_permits.acquire().await.ok() }
 }
 
-async fn batches_due(shared: Option<&Subscription<'_>>) {
-    match shared {
-        Some(shared) => shared.changed().await,
-        None => std::future::pending().await,
-    }
-}
-
 /// The changes that concern this node, preceded by the batches that it has not received.
 fn own_changes(
     view: &View,
     route: &Route,
     feed: &mut Feed,
-    shared: Option<&mut Subscription<'_>>,
+    shared: &mut Subscription<'_>,
 ) -> Result<Vec<MasterMessage>, Status> {
-    if feed.has_policies() {
-        feed.set_policy_updates(route.policies(view));
-    }
+    feed.set_policy_updates(route.policies(view));
 
     let own = feed.step(view).map_err(|compacted| Status::aborted(format!("connect again: {compacted}")))?;
-    let Some(shared) = shared.filter(|_| !own.is_empty()) else { return Ok(own) };
+    if own.is_empty() {
+        return Ok(own);
+    }
+
     let mut messages = shared.read_with_services(view).map_err(lagged)?;
     messages.extend(own);
     Ok(messages)
 }
 
-fn shared_changes(feed: &Feed, shared: Option<&mut Subscription<'_>>) -> Result<Vec<MasterMessage>, Status> {
-    let mut messages = shared.map(Subscription::read).transpose().map_err(lagged)?.unwrap_or_default();
+fn shared_changes(feed: &Feed, shared: &mut Subscription<'_>) -> Result<Vec<MasterMessage>, Status> {
+    let mut messages = shared.read().map_err(lagged)?;
     if !messages.is_empty() {
         messages.push(synced(feed.cursor()));
     }
@@ -245,6 +225,13 @@ fn shared_changes(feed: &Feed, shared: Option<&mut Subscription<'_>>) -> Result<
 
 fn lagged(_: Lagged) -> Status {
     Status::aborted("connect again: the node reads its stream too slowly")
+}
+
+pub(crate) fn welcome(view: &View, members: &Members) -> MasterMessage {
+    let MasterList { masters, voters } = master_list(members);
+    let welcome = Welcome { epoch: view.epoch(), masters, voters, origin: super::lineage::origin(view) };
+
+    MasterMessage { message: Some(Down::Welcome(welcome)) }
 }
 
 fn master_list(members: &Members) -> MasterList {
@@ -440,15 +427,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_agents_that_read_batches_get_them() {
-        for (feed, form) in [(Feed::new("n1"), "put"), (Feed::new("n1").with_batches(), "batch")] {
-            let store = Arc::new(MemoryStore::default());
-            put(&store, "services", "x", "first", None).await;
-            let mut sent = serve(&store, &Arc::default(), feed);
-            assert_eq!(next_sync(&mut sent).await, [format!("{form} first")]);
-            put(&store, "nodes", "", "n2", None).await;
-            assert_eq!(next_sync(&mut sent).await, [format!("{form} n2")]);
-        }
+    async fn shared_objects_are_sent_in_batches() {
+        let store = Arc::new(MemoryStore::default());
+        put(&store, "services", "x", "first", None).await;
+
+        let mut sent = serve(&store, &Arc::default(), Feed::new("n1"));
+        assert_eq!(next_sync(&mut sent).await, ["batch first"]);
+
+        put(&store, "nodes", "", "n2", None).await;
+        assert_eq!(next_sync(&mut sent).await, ["batch n2"]);
     }
 
     #[tokio::test]
@@ -456,12 +443,13 @@ mod tests {
         let store = Arc::new(MemoryStore::default());
         let router = Arc::new(Router::default());
         router.sync_permits.forget_permits(usize::MAX);
-        let mut sent = serve(&store, &router, Feed::new("n1").with_batches());
+        let mut sent = serve(&store, &router, Feed::new("n1"));
         assert!(matches!(sent.recv().await.unwrap().unwrap().message, Some(Down::Welcome(_))));
+        assert!(matches!(sent.recv().await.unwrap().unwrap().message, Some(Down::PoliciesFollow(_))));
         assert!(sent.try_recv().is_err(), "the first sync waits for a permit");
         put(&store, "pods", "x", "p", Some("n1")).await;
         assert_eq!(next_sync(&mut sent).await, ["put p"]);
-        let mut reconnected = serve(&store, &router, Feed::new("n1").with_batches());
+        let mut reconnected = serve(&store, &router, Feed::new("n1"));
         assert_eq!(next_sync(&mut reconnected).await, ["put p"]);
     }
 

@@ -6,8 +6,7 @@ use std::net::IpAddr;
 /// On a pod: the size, such as `1Gi`, of the file system that each of its new local volumes gets. Volume faults need one.
 pub const DISK_ANNOTATION: &str = "raftsman.io/fault-disk";
 
-/// The environment variable that is `1` on the hosts of a local cluster, which allow faults by default. A setting in
-/// their configuration would keep older releases from starting.
+/// The environment variable that is `1` on the hosts of a local cluster, which allow faults by default.
 pub const LOCAL_HOST_VARIABLE: &str = "RAFTSMAN_LOCAL_HOST";
 
 /// The longest duration of a fault.

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use std::time::Duration;
 
-/// The interval of a small cluster, and of older agents and masters.
+/// The interval of a small cluster.
 pub const MIN_INTERVAL: Duration = Duration::from_secs(1);
 /// The kubelet's interval.
 pub const MAX_INTERVAL: Duration = Duration::from_secs(10);
@@ -45,7 +45,7 @@ pub fn max_interval(fencing_deadline: Duration, grace_period: Option<Duration>) 
     from_seconds(by_deadline.min(by_grace))
 }
 
-/// The interval in a master's response. Older masters send 0.
+/// The interval in a master's response.
 pub fn from_millis(millis: u64) -> Duration {
     from_seconds(millis / 1000)
 }

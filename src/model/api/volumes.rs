@@ -68,7 +68,7 @@ pub const DELETE_ORDER: &str = "raftsman.io/delete-directory";
 /// Annotation of a local-path volume whose directory has existed. Its node does not create the directory again until an
 /// administrator removes the annotation.
 pub const DIRECTORY_CREATED: &str = "raftsman.io/directory-created";
-/// Annotation of a Node whose agent carries out [`DELETE_ORDER`]. Older agents delete a directory when its volume disappears.
+/// Annotation of every Node. Without it, a leader of 0.2.0 deletes a released volume without giving a [`DELETE_ORDER`].
 pub const DELETES_ON_ORDER: &str = "raftsman.io/deletes-directories-on-order";
 
 /// The state of the order to delete a local-path directory, stored as `EPOCH/CLAIM-UID` or `done/CLAIM-UID`.
@@ -108,7 +108,7 @@ impl DeleteOrder {
 }
 
 /// The only epoch in which a volume may be recycled: after a restore it may hold the data of a later claim. `None` if there
-/// is no order. An order of an earlier release names no epoch, and is valid only in a cluster that was never restored.
+/// is no order. An order that release 0.1 stored names no epoch, and is valid only in a cluster that was never restored.
 pub fn recycle_epoch(volume: &PersistentVolume) -> Option<u64> {
     let annotations = volume.metadata.annotations.as_ref()?;
     let epoch = annotations.get(RECYCLE_EPOCH).and_then(|epoch| epoch.parse::<u64>().ok());

@@ -129,8 +129,7 @@ impl DirectoryReconciler {
     }
 }
 
-/// Masters of earlier releases take this report for a resize of the volume's claim. It therefore needs a claim, and
-/// carries the capacity that the claim already has.
+/// Tells the masters that the directory of a claimed volume exists: a report with the volume's capacity and nothing else.
 fn creation_report(volume: &PersistentVolume) -> Option<VolumeReport> {
     let spec = volume.spec.as_ref().filter(|spec| spec.claim_ref.is_some())?;
 

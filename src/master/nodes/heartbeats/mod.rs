@@ -11,7 +11,6 @@ use raftsman_proto::v1::{HeartbeatAck, HeartbeatsRequest, HeartbeatsResponse, Ma
 use raftsman_reconciler::objects::NODES;
 use raftsman_reconciler::{Clock, SystemClock};
 use raftsman_state::View;
-use raftsman_state::level::{SCALED_HEARTBEATS, cluster_level};
 use raftsman_state::store::{Leadership, Store};
 use raftsman_util::panic_guard;
 use raftsman_util::task;
@@ -55,9 +54,7 @@ const UNREGISTERED_RETENTION: Duration = Duration::from_secs(30);
 /// too, or their heartbeats could take the CPU time that their registration needs.
 fn unbounded_interval(view: &View, unregistered: usize) -> Duration {
     // Not the sum: a node that has just registered is in both numbers.
-    let interval = heartbeat::interval_for(view.table(&NODES).map_or(0, |table| table.len()).max(unregistered));
-    let is_scaled = interval > heartbeat::MIN_INTERVAL && cluster_level(view) >= SCALED_HEARTBEATS;
-    if is_scaled { interval } else { heartbeat::MIN_INTERVAL }
+    heartbeat::interval_for(view.table(&NODES).map_or(0, |table| table.len()).max(unregistered))
 }
 
 /// The heartbeat table of one leader term.
@@ -279,7 +276,7 @@ impl Relay {
         let handle = Self { queue, memory: memory.clone() };
         task::spawn(async move {
             let relay = || async { relay(&mut *inbox.lock().await, &memory, &sender, &store).await };
-            // The name is a metric label, so it stays as in earlier releases.
+            // The name is a metric label, which users' queries may match.
             panic_guard::restart_on_panic("signs-of-life", relay).await;
         });
         handle

@@ -1,7 +1,7 @@
 use super::*;
 use raftsman_controllers::Heartbeats;
 use raftsman_state::memory::MemoryStore;
-use raftsman_state::{Body, Key, Op, Resource, Txn};
+use raftsman_state::{Body, Key, Op, Txn};
 use tokio::sync::Notify;
 
 const TEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -133,33 +133,31 @@ async fn heartbeats_that_are_sent_together_share_one_request() {
     assert_eq!(leader.calls.load(std::sync::atomic::Ordering::SeqCst), 1);
 }
 
-/// A leading store at this cluster level, with enough nodes for an interval of three seconds.
-async fn large_cluster(level: u32) -> MemoryStore {
+/// A leading store with enough nodes for an interval of three seconds.
+async fn large_cluster() -> MemoryStore {
     let store = MemoryStore::default();
     store.set_leadership(leads(1));
     let put = |key: Key, json: String| Op::Put { key, meta: Arc::default(), body: Body::plain(json) };
     let node = |number: u32| put(Key::new(&NODES, "", &format!("n{number}")), "{}".to_owned());
-    let mut ops: Vec<Op> = (0..601).map(node).collect();
-    let level_key = Key::new(&Resource::from(raftsman_state::level::CLUSTER), "", "level");
-    ops.push(put(level_key, serde_json::json!({ "level": level }).to_string()));
+    let ops: Vec<Op> = (0..601).map(node).collect();
     store.propose(Txn { ops, ..Txn::default() }).await.unwrap();
     store
 }
 
 #[tokio::test]
-async fn interval_follows_size_level_and_configuration() {
-    for (level, grace, expected) in [(2, None, 1), (3, None, 3), (3, Some(10), 2), (3, Some(5), 1)] {
-        let store = large_cluster(level).await;
+async fn interval_follows_size_and_configuration() {
+    for (grace, expected) in [(None, 3), (Some(10), 2), (Some(5), 1)] {
+        let store = large_cluster().await;
         let memory = LeaderMemory::new(DEADLINE, grace.map(Duration::from_secs));
         memory.begin(1, &store.view());
         let interval = memory.acknowledge(&["n1".to_owned()], &store).await.unwrap().interval;
-        assert_eq!(interval, Duration::from_secs(expected), "level {level}, grace period {grace:?}");
+        assert_eq!(interval, Duration::from_secs(expected), "grace period {grace:?}");
     }
 }
 
 #[tokio::test]
 async fn interval_grows_while_many_nodes_wait_to_register() {
-    let store = large_cluster(SCALED_HEARTBEATS).await;
+    let store = large_cluster().await;
     let memory = LeaderMemory::new(DEADLINE, None);
     memory.begin(1, &store.view());
     let names = |numbers: std::ops::Range<u32>| numbers.map(|number| format!("n{number}")).collect::<Vec<_>>();
@@ -172,7 +170,7 @@ async fn interval_grows_while_many_nodes_wait_to_register() {
 
 #[tokio::test]
 async fn new_leader_allows_for_the_interval_of_its_predecessor() {
-    let view = large_cluster(SCALED_HEARTBEATS).await.view();
+    let view = large_cluster().await.view();
     for (relayed, expected) in [(None, 3), (Some(1), 1), (Some(10), 10)] {
         let memory = LeaderMemory::new(DEADLINE, Some(Duration::from_secs(5)));
         if let Some(seconds) = relayed {

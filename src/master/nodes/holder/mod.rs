@@ -58,8 +58,7 @@ impl RegisteredHost {
 /// A host that claims a node name.
 pub(super) struct Holder {
     node: String,
-    /// `None` for an older agent, which does not send it.
-    address: Option<IpAddr>,
+    address: IpAddr,
 }
 
 /// Another host that holds the name.
@@ -73,22 +72,21 @@ struct Rival {
 impl Holder {
     /// From the fields of a request.
     pub fn new(node: &str, address: &str) -> Result<Self, Status> {
-        let address = Some(address).filter(|text| !text.is_empty()).map(str::parse).transpose();
-        let address = address.map_err(|error| Status::invalid_argument(format!("address of node {node}: {error}")))?;
+        let address =
+            address.parse().map_err(|error| Status::invalid_argument(format!("address of node {node}: {error}")))?;
         Ok(Self { node: node.to_owned(), address })
     }
 
     fn rival(&self, view: &View) -> Option<Rival> {
-        let own = self.address?;
         let object = view.get(&Key::new(&NODES, "", &self.node))?;
         let host = object.summary(RegisteredHost::from_json);
-        let address = *host.addresses.first().filter(|_| !host.addresses.contains(&own))?;
+        let address = *host.addresses.first().filter(|_| !host.addresses.contains(&self.address))?;
         Some(Rival { address, node_revision: object.revision, lost: host.lost })
     }
 
     fn conflict(&self, rival: &Rival, reason: &str) -> Status {
         let node = &self.node;
-        let own = self.address.map(|address| address.to_string()).unwrap_or_default();
+        let own = self.address;
         Status::already_exists(format!(
             "rejecting the host at {own} as node {node}: the host at {} has that name and {reason}. Give a cloned host its own name and certificate; if the node has moved and its old host is off, run `kubectl delete node {node}`",
             rival.address
@@ -145,7 +143,7 @@ impl Holder {
         written.await.map_err(unavailable)?;
 
         self.check(&reports.api.store().view())?;
-        tracing::info!(from = %rival.address, to = ?self.address, "the node has a new address");
+        tracing::info!(from = %rival.address, to = %self.address, "the node has a new address");
         Ok(())
     }
 

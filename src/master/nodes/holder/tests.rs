@@ -63,7 +63,7 @@ async fn a_second_host_gets_a_nodes_name_only_when_the_first_is_lost_and_has_no_
     let (reports, uid) = node_with_pod().await;
     let claim = async |address: &str| Holder::new("n1", address).unwrap().claim(&reports).await;
     let renew = |address: &str| Holder::new("n1", address).unwrap().check(&reports.api.store().view());
-    assert!(claim(ORIGINAL).await.is_ok() && claim("").await.is_ok(), "a restart, or an older agent");
+    assert!(claim(ORIGINAL).await.is_ok(), "a restart");
     let error = claim(CLONE).await.unwrap_err();
     assert_eq!(error.code(), Code::AlreadyExists);
     assert!([ORIGINAL, CLONE, "is alive"].iter().all(|part| error.message().contains(part)), "{error}");
@@ -112,18 +112,15 @@ async fn a_failing_status_webhook_does_not_keep_a_fenced_pod_from_being_admitted
 }
 
 #[tokio::test]
-async fn a_downgraded_agent_and_one_whose_certificate_lacks_its_address_stop_being_witnesses() {
+async fn a_node_whose_certificate_lacks_its_address_stops_being_a_witness() {
     let (reports, _) = node_with_pod().await;
     let node = target("", "nodes", "", "n1").unwrap();
     let capable = json!({ WITNESSES_IN_USE_ANNOTATION: "7" });
 
     // The certificate of these reports names no address.
-    for (annotations, addresses, expected) in [
-        (capable.clone(), json!([]), Some(7)),
-        (json!({}), json!([]), None),
-        (capable.clone(), json!([]), Some(7)),
-        (capable, json!([{ "type": "InternalIP", "address": ORIGINAL }]), None),
-    ] {
+    for (annotations, addresses, expected) in
+        [(capable.clone(), json!([]), Some(7)), (capable, json!([{ "type": "InternalIP", "address": ORIGINAL }]), None)]
+    {
         let report = json!({ "metadata": { "annotations": annotations }, "status": { "addresses": addresses } });
         reports.node(&NodeReport { json: report.to_string().into() }).await.unwrap();
         let stored = reports.api.modify(&administrator(), &node, |_| None).await.unwrap();

@@ -19,7 +19,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// The resources that are sent in batches. Older agents receive them in full, one object at a time.
+/// The resources that are sent in batches.
 pub static BATCHED: LazyLock<[Resource; 4]> =
     LazyLock::new(|| ["services", "discovery.k8s.io/endpointslices", "nodes", UNRESPONSIVE_NODES].map(Resource::from));
 static SERVICES: LazyLock<Resource> = LazyLock::new(|| Resource::from("services"));

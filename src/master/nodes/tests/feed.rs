@@ -52,9 +52,8 @@ fn node_gets_only_its_pods_and_their_references() {
     put(&mut state, "secrets", "other", json!({}));
     put(&mut state, "pods", "a", pod("n1", "mine"));
     put(&mut state, "pods", "b", pod("n2", "other"));
-    put(&mut state, "services", "s", json!({}));
     let mut feed = Feed::new("n1");
-    assert_eq!(texts(feed.full(&state.view())), ["put services s", "put pods a", "put secrets mine", "synced"]);
+    assert_eq!(texts(feed.full(&state.view())), ["put pods a", "put secrets mine", "synced"]);
     assert!(feed.step(&state.view()).unwrap().is_empty());
 }
 
@@ -96,7 +95,7 @@ fn node_always_gets_the_dns_config_map() {
     let map = Key::new(&Resource::from("configmaps"), namespace, name);
     let mut feed = Feed::new("n1");
     assert_eq!(texts(feed.full(&state.view())), ["synced"]);
-    assert_eq!(feed.take_watch_changes().gained, std::slice::from_ref(&map), "changes to it must wake the feed");
+    assert!(feed.take_watch_changes().gained.contains(&map), "changes to it must wake the feed");
 
     let body = Body::plain(Bytes::from("{}"));
     let put = Op::Put { key: map.clone(), meta: Arc::new(Meta::default()), body };
@@ -215,27 +214,6 @@ fn node_gets_claimed_and_local_volumes_and_their_deletions() {
 }
 
 #[test]
-fn older_agent_gets_pods_without_tokens() {
-    let mut state = State::default();
-    let sources =
-        json!([{ "serviceAccountToken": { "path": "token" } }, { "configMap": { "name": "kube-root-ca.crt" } }]);
-    let mut with_token = pod("n1", "mine");
-    with_token["spec"]["volumes"] = json!([{ "name": "kube-api-access-x", "projected": { "sources": sources } }]);
-    put(&mut state, "pods", "a", with_token);
-
-    let sources = |mut feed: Feed| {
-        let messages = feed.full(&state.view()).into_iter();
-        let pod = messages.filter_map(|message| match message.message {
-            Some(Message::Put(put)) if put.name == "a" => serde_json::from_slice::<serde_json::Value>(&put.json).ok(),
-            _ => None,
-        });
-        pod.map(|pod| pod["spec"]["volumes"][0]["projected"]["sources"].as_array().map_or(0, Vec::len)).sum::<usize>()
-    };
-
-    assert_eq!((sources(Feed::new("n1")), sources(Feed::new("n1").without_tokens())), (2, 1));
-}
-
-#[test]
 fn policy_is_sent_before_its_pod_and_deleted_after_it() {
     let mut state = State::default();
     put(&mut state, "pods", "a", pod("n1", "mine"));
@@ -246,7 +224,7 @@ fn policy_is_sent_before_its_pod_and_deleted_after_it() {
         json: Bytes::from(json),
     };
 
-    let mut feed = Feed::new("n1").with_policies();
+    let mut feed = Feed::new("n1");
     feed.set_policy_updates(PolicyUpdates { puts: vec![policy("{}")], deletes: Vec::new() });
     assert_eq!(texts(feed.full(&state.view())), ["put raftsman.io/policies few", "put pods a", "synced"]);
 
@@ -306,11 +284,11 @@ fn a_claim_that_names_a_foreign_volume_gets_neither_the_volume_nor_its_secrets()
 }
 
 #[test]
-fn feed_with_batches_sends_only_the_nodes_own_node() {
+fn feed_sends_only_the_nodes_own_node() {
     let mut state = State::default();
     ["n1", "n2"].iter().for_each(|name| put(&mut state, "nodes", name, json!({})));
     put(&mut state, "services", "s", json!({}));
-    let mut feed = Feed::new("n1").with_batches();
+    let mut feed = Feed::new("n1");
     assert_eq!(texts(feed.full(&state.view())), ["put nodes n1", "synced"]);
     assert!(feed.take_watch_changes().gained.contains(&key("nodes", "n1")));
     ["n1", "n2"].iter().for_each(|name| put(&mut state, "nodes", name, json!({"spec": {}})));

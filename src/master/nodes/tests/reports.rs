@@ -122,7 +122,7 @@ async fn mirror_pod_may_use_objects_sent_to_all_nodes() {
 }
 
 #[tokio::test]
-async fn legacy_mirror_pod_gives_no_access_to_secrets() {
+async fn stored_mirror_pod_gives_no_access_to_secrets() {
     let reports = registered().await;
     create(&reports, "secrets", "default", json!({ "metadata": { "name": "s" } })).await;
     let pod = mirror_pod("spec.imagePullSecrets", json!([{ "name": "s" }]));

@@ -107,13 +107,8 @@ fn explain(members: &[MemberInfo], results: &[Result<(), Status>]) -> String {
 
     for (member, result) in members.iter().zip(results) {
         let Err(status) = result else { continue };
-        match status.code() {
-            Code::NotFound => {}
-            Code::FailedPrecondition => return status.message().to_owned(),
-            Code::Unimplemented => {
-                reason += &format!("; master {} is too old for tunnels and needs an upgrade", member.name)
-            }
-            _ => reason += &format!("; master {} could not be asked: {}", member.name, status.message()),
+        if status.code() != Code::NotFound {
+            reason += &format!("; master {} could not be asked: {}", member.name, status.message());
         }
     }
 

@@ -1,29 +1,23 @@
 //! The node streams that this master holds, by node name.
 
+use crate::stream::OutboundSender;
 use parking_lot::Mutex;
 use raftsman_proto::v1::master_message::Message;
 use raftsman_proto::v1::{MasterMessage, TunnelRequest};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::Notify;
 use tokio::time::timeout;
 use tonic::Status;
 
 /// At the shortest heartbeat interval, a node leaves a silent master within this time.
 pub(super) const STREAM_TIMEOUT: Duration = Duration::from_millis(3500);
 
-#[derive(Clone)]
-struct NodeStream {
-    out: mpsc::Sender<Result<MasterMessage, Status>>,
-    /// Older agents ignore `DialBack`.
-    dials_back: bool,
-}
-
 #[derive(Default)]
 pub struct StreamRegistry {
     /// The newest stream of each node.
-    streams: Mutex<HashMap<String, NodeStream>>,
+    streams: Mutex<HashMap<String, OutboundSender>>,
     registered: Notify,
 }
 
@@ -31,27 +25,21 @@ pub struct StreamRegistry {
 pub struct Registration {
     registry: Arc<StreamRegistry>,
     node: String,
-    stream: NodeStream,
+    stream: OutboundSender,
 }
 
 impl StreamRegistry {
-    pub fn register(
-        self: &Arc<Self>,
-        node: &str,
-        out: mpsc::Sender<Result<MasterMessage, Status>>,
-        dials_back: bool,
-    ) -> Registration {
-        let stream = NodeStream { out, dials_back };
+    pub fn register(self: &Arc<Self>, node: &str, stream: OutboundSender) -> Registration {
         self.streams.lock().insert(node.to_owned(), stream.clone());
         self.registered.notify_waiters();
         Registration { registry: self.clone(), node: node.to_owned(), stream }
     }
 
-    fn get(&self, node: &str) -> Option<NodeStream> {
+    fn get(&self, node: &str) -> Option<OutboundSender> {
         self.streams.lock().get(node).cloned()
     }
 
-    async fn wait_for(&self, node: &str) -> NodeStream {
+    async fn wait_for(&self, node: &str) -> OutboundSender {
         loop {
             let registered = self.registered.notified();
             if let Some(stream) = self.get(node) {
@@ -69,18 +57,15 @@ impl StreamRegistry {
         };
         let not_connected = || Status::not_found("the node is not connected to this master");
         let stream = stream.ok_or_else(not_connected)?;
-        if !stream.dials_back {
-            return Err(Status::failed_precondition("the node's agent is too old to open one; upgrade it"));
-        }
         let message = MasterMessage { message: request.dial_back.map(Message::DialBack) };
-        stream.out.send(Ok(message)).await.map_err(|_| not_connected())
+        stream.send(Ok(message)).await.map_err(|_| not_connected())
     }
 }
 
 impl Drop for Registration {
     fn drop(&mut self) {
         let mut streams = self.registry.streams.lock();
-        if streams.get(&self.node).is_some_and(|newest| newest.out.same_channel(&self.stream.out)) {
+        if streams.get(&self.node).is_some_and(|newest| newest.same_channel(&self.stream)) {
             streams.remove(&self.node);
         }
     }

@@ -77,9 +77,9 @@ impl Fixture {
     }
 
     /// Gives m2 the stream of node n1.
-    fn connect_node(&self, dials_back: bool) -> (Registration, Messages) {
+    fn connect_node(&self) -> (Registration, Messages) {
         let (out, requests) = mpsc::channel(8);
-        (self.brokers[1].streams.register("n1", out, dials_back), requests)
+        (self.brokers[1].streams.register("n1", out), requests)
     }
 
     /// Lets m1 request a tunnel to n1.
@@ -113,7 +113,7 @@ async fn only_the_requested_node_opens_a_tunnel_and_only_once() {
     let fixture = Fixture::start().await;
     let requested = fixture.request_tunnel(true);
     tokio::task::yield_now().await;
-    let (_registration, mut requests) = fixture.connect_node(true);
+    let (_registration, mut requests) = fixture.connect_node();
     let request = next_dial_back(&mut requests).await;
     assert_eq!(request.master, fixture.members[0].address);
     assert_eq!(dial_back(&fixture.issue("n2", Role::Node), &request).await.err(), Some(Code::NotFound));
@@ -134,7 +134,7 @@ async fn only_the_requested_node_opens_a_tunnel_and_only_once() {
 #[tokio::test]
 async fn a_revoked_node_loses_its_tunnel_and_opens_no_other() {
     let fixture = Fixture::start().await;
-    let (_registration, mut requests) = fixture.connect_node(true);
+    let (_registration, mut requests) = fixture.connect_node();
     let node = fixture.issue("n1", Role::Node);
     let requested = fixture.request_tunnel(true);
     let _open = dial_back(&node, &next_dial_back(&mut requests).await).await.unwrap();
@@ -151,7 +151,7 @@ async fn a_revoked_node_loses_its_tunnel_and_opens_no_other() {
 #[tokio::test]
 async fn only_a_master_requests_a_tunnel_and_only_to_itself() {
     let fixture = Fixture::start().await;
-    let (_registration, mut requests) = fixture.connect_node(true);
+    let (_registration, mut requests) = fixture.connect_node();
     let m1 = &fixture.members[0].address;
     let m2 = &fixture.members[1].address;
     for (role, target, allowed) in [(Role::Node, m1, false), (Role::Master, m2, false), (Role::Master, m1, true)] {
@@ -169,16 +169,19 @@ async fn a_failure_names_its_cause() {
     let error = fixture.request_tunnel(false).await.unwrap().err().unwrap();
     assert!(error.starts_with("no master that responded is connected to the node"), "{error}");
 
-    let replaced = fixture.connect_node(true);
-    let _old_agent = fixture.connect_node(false);
-    drop(replaced);
-    let error = fixture.request_tunnel(true).await.unwrap().err().unwrap();
-    assert!(error.contains("agent is too old"), "{error}");
+    let results = [Err(Status::not_found("")), Err(Status::unavailable("it is down"))];
+    assert!(explain(&fixture.members, &results).ends_with("; master m2 could not be asked: it is down"));
+}
 
-    let old_master = [Err(Status::not_found("")), Err(Status::unimplemented(""))];
-    assert!(
-        explain(&fixture.members, &old_master).ends_with("; master m2 is too old for tunnels and needs an upgrade")
-    );
+#[tokio::test]
+async fn the_end_of_a_replaced_stream_leaves_the_new_one_registered() {
+    let fixture = Fixture::start().await;
+    let replaced = fixture.connect_node();
+    let (_registration, mut requests) = fixture.connect_node();
+    drop(replaced);
+
+    let _requested = fixture.request_tunnel(false);
+    assert_eq!(next_dial_back(&mut requests).await.master, fixture.members[0].address);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use crate::MasterError;
 use crate::leader_service::LeaderService;
 use raftsman_master_admin::{MemberStatus, MembershipService};
 use raftsman_master_leader::{ApiExecutor, StoreViews};
-use raftsman_master_nodes::{HeartbeatRelay, MastersService, NodeRedirects, NodeStreams, TunnelService};
+use raftsman_master_nodes::{HeartbeatRelay, MastersService, NodeRedirects, NodeStreams, OutdatedAgents, TunnelService};
 use raftsman_proto::v1::leader_server::LeaderServer;
 use raftsman_proto::v1::masters_server::MastersServer;
 use raftsman_proto::v1::membership_server::MembershipServer;
@@ -69,6 +69,7 @@ impl Master {
             cluster_id: self.config.cluster_id.clone(),
             masters: self.store.members(),
             lineage: self.lineage.clone(),
+            outdated: OutdatedAgents::default(),
             redirects: self.config.tiebreaker.then(NodeRedirects::default),
             shutdown: self.shutdown.child_token(),
             runtime: tokio::runtime::Handle::current(),

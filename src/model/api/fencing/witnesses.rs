@@ -8,7 +8,7 @@ use std::time::Duration;
 
 /// On a Node, written by the leader: the [`WitnessSet`]s that its agent may be using, oldest first, as JSON.
 pub const WITNESSES_ANNOTATION: &str = "raftsman.io/fencing-witnesses";
-/// On a Node, written by its agent: the id of the set that it uses, or 0. An older agent does not write it.
+/// On a Node, written by its agent: the id of the set that it uses, or 0. Only a Node that has it can be a witness.
 pub const WITNESSES_IN_USE_ANNOTATION: &str = "raftsman.io/fencing-witnesses-in-use";
 
 /// A witness node, with the address at which both the vouched-for node and the leader reach it.

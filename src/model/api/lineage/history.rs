@@ -38,17 +38,16 @@ pub enum Conflict {
     Superseded,
 }
 
-/// Whether a node that has `followed` one history may follow a master. Both sides check this. Masters of release 0.1
-/// name no `origin`.
+/// Whether a node that has `followed` one history may follow a master. Both sides check this.
 ///
 /// # Errors
 /// The master's history does not continue the node's, and no operator has ordered it to replace that.
-pub fn may_follow(followed: Option<&Lineage>, origin: Option<&str>, epoch: u64) -> Result<(), Conflict> {
+pub fn may_follow(followed: Option<&Lineage>, origin: &str, epoch: u64) -> Result<(), Conflict> {
     let Some(followed) = followed else { return Ok(()) };
 
     if epoch > followed.epoch {
         Ok(())
-    } else if origin.is_some_and(|origin| origin != followed.origin) {
+    } else if origin != followed.origin {
         Err(Conflict::OtherOrigin)
     } else if epoch < followed.epoch {
         Err(Conflict::Superseded)

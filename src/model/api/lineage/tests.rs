@@ -7,16 +7,14 @@ fn a_node_follows_only_its_history_or_a_later_restore() {
     let followed = Lineage { origin: "first".into(), epoch: 5 };
 
     for (origin, epoch, expected) in [
-        (Some("first"), 5, Ok(())),
-        (Some("first"), 6, Ok(())),
-        (Some("second"), 6, Ok(())),
-        (None, 5, Ok(())),
-        (Some("second"), 5, Err(Conflict::OtherOrigin)),
-        (Some("second"), 0, Err(Conflict::OtherOrigin)),
-        (Some("first"), 0, Err(Conflict::Superseded)),
-        (None, 0, Err(Conflict::Superseded)),
+        ("first", 5, Ok(())),
+        ("first", 6, Ok(())),
+        ("second", 6, Ok(())),
+        ("second", 5, Err(Conflict::OtherOrigin)),
+        ("second", 0, Err(Conflict::OtherOrigin)),
+        ("first", 0, Err(Conflict::Superseded)),
     ] {
-        assert_eq!(may_follow(Some(&followed), origin, epoch), expected, "{origin:?} {epoch}");
+        assert_eq!(may_follow(Some(&followed), origin, epoch), expected, "{origin} {epoch}");
         assert_eq!(may_follow(None, origin, epoch), Ok(()));
     }
 }

@@ -80,7 +80,7 @@ impl Agent {
         // Load what is on disk first, so that pods run without the masters.
         let cache = Arc::new(RwLock::new(ObjectCache::default()));
         let (event_tx, events) = mpsc::unbounded_channel();
-        let sources = wiring::static_pod_sources(&config);
+        let sources = wiring::static_pod_sources(&config, deps.pods.as_ref()).await?;
         let static_pods = sources.load();
         cache.write().set_static_pods(static_pods.pods());
 

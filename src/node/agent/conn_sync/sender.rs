@@ -18,7 +18,6 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Code;
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Used if there is no peer, or its version lacks the service.
@@ -126,7 +125,6 @@ impl ConnSyncSender {
         tokio::select! {
             result = client.follow(ReceiverStream::new(receiver)) => match result {
                 Ok(_) => Ok(RETRY_DELAY),
-                Err(status) if status.code() == Code::Unimplemented => Ok(NO_PEER_RETRY_DELAY),
                 Err(status) => Err(ReplicationError::Call(Box::new(status))),
             },
             () = send_changes => Err(ReplicationError::Overrun),

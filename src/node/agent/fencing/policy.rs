@@ -8,8 +8,7 @@
 use k8s_openapi::api::core::v1::{Node, Pod};
 use parking_lot::RwLock;
 use raftsman_api::fencing::{
-    ANNOTATION, FREEZE, FencingPolicy, Mobility, WITNESSES_ANNOTATION, WITNESSES_IN_USE_ANNOTATION,
-    fences_while_running, is_tied_to_node,
+    ANNOTATION, FREEZE, FencingPolicy, Mobility, WITNESSES_IN_USE_ANNOTATION, fences_while_running, is_tied_to_node,
 };
 use raftsman_config::{HostConfig, Timing};
 use raftsman_node_objects::cache::ObjectCache;
@@ -81,14 +80,9 @@ impl NodeFencing {
             })
     }
 
-    /// Whether the pod can move to another node. An older leader may reassign any pod, so all count as movable until
-    /// the Node has witnesses; no such leader can take over after that.
+    /// Whether the pod can move to another node.
     pub fn mobility(&self, pod: &Pod) -> Mobility {
         let cache = self.cache.read();
-        let annotations = cache.node(&self.node).and_then(|node| node.metadata.annotations.as_ref());
-        if !annotations.is_some_and(|all| all.contains_key(WITNESSES_ANNOTATION)) {
-            return Mobility::Movable;
-        }
         Mobility::for_pod(pod, |claim| Self::claim_mobility(&cache, pod, claim))
     }
 

@@ -89,8 +89,8 @@ impl LeaseState {
         self.ledger.lock().time_until_fallback(boottime())
     }
 
-    /// The leader acknowledged a heartbeat sent at `sent` on `CLOCK_BOOTTIME`. That renews the lease, unless an older
-    /// master relayed it. Returns the interval until the next heartbeat.
+    /// The leader acknowledged a heartbeat sent at `sent` on `CLOCK_BOOTTIME`. That renews the lease, if it grants
+    /// any time. Returns the interval until the next heartbeat.
     pub fn heartbeat_acknowledged(&self, sent: Duration, ack: &HeartbeatAck) -> Duration {
         let interval = heartbeat::from_millis(ack.interval_ms).min(self.max_interval);
 

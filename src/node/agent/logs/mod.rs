@@ -43,7 +43,7 @@ impl LogDrain {
     }
 }
 
-/// Adds namespace UIDs to streams that started without one, as they do while the masters are of an earlier release.
+/// Adds namespace UIDs to streams that started without one, because the node had not yet received their namespace.
 pub async fn complete_sources(collector: ContainerCollector, cache: Arc<RwLock<ObjectCache>>) {
     let mut namespaces = cache.read().namespace_uids.subscribe();
     loop {

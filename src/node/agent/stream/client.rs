@@ -210,6 +210,9 @@ impl Client {
                 *welcomed = false;
                 tokio::time::sleep(NAME_TAKEN_RETRY_DELAY).await;
             }
+            Ok(SessionEnd::MasterTooOld(error)) => {
+                tracing::error!(%error, "refusing a master; this node's pods keep running");
+            }
             Ok(ended) => tracing::warn!(master, reason = %ended, "stream ended; trying the next master"),
             Err(panic) => {
                 panic.record("node", "handling the stream from a master");

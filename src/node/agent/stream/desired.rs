@@ -4,7 +4,6 @@ use super::cache::{Cache, Position};
 use crate::plan::Termination;
 use k8s_openapi::api::core::v1::{PersistentVolume, Pod};
 use parking_lot::RwLock;
-use raftsman_api::isolation::{ADDRESSES, POLICIES};
 use raftsman_api::orphans::ordered_removals;
 use raftsman_api::volumes::DeleteOrder;
 use raftsman_node_objects::cache::{Announcers, Change, Name, ObjectCache, UnresponsiveNodes, recycler_node};
@@ -69,8 +68,6 @@ pub struct DesiredState {
     sync: Option<FullSync>,
     /// Objects that the masters no longer send, and that orphaned pods need to restart their containers.
     retained: BTreeSet<Key>,
-    /// Whether this stream's master supports network policies.
-    policies_supported: bool,
     /// The lease epoch in which this stream started.
     lease_epoch: u32,
     /// Changes held back until the next `Synced`, because pods may arrive before the objects that they reference.
@@ -115,7 +112,6 @@ impl DesiredState {
             known,
             sync: None,
             retained: BTreeSet::new(),
-            policies_supported: false,
             lease_epoch: 0,
             pending,
             events,
@@ -160,14 +156,8 @@ impl DesiredState {
         let previous_revision = self.position.revision;
         self.sync = Some(FullSync { epoch, previous_revision, seen: BTreeSet::new(), gone: Vec::new() });
         self.mark_stale();
-        self.policies_supported = false;
         self.set_masters(&welcome.masters, welcome.voters);
         self.cache.save_position(&self.position);
-    }
-
-    /// Records that this stream's master sends network policies.
-    pub fn policies_follow(&mut self) {
-        self.policies_supported = true;
     }
 
     /// Stores a new list of masters, which is also used after a restart.
@@ -417,13 +407,7 @@ impl DesiredState {
             return;
         };
 
-        let mut absent: Vec<Key> = self.known.difference(&sync.seen).cloned().collect();
-        if !self.policies_supported {
-            tracing::warn!(
-                "this master's version does not support network policies: existing policies stay in force, but changes are not applied until the masters are upgraded"
-            );
-            absent.retain(|(resource, _)| resource != POLICIES && resource != ADDRESSES);
-        }
+        let absent: Vec<Key> = self.known.difference(&sync.seen).cloned().collect();
 
         // A lower revision in the same epoch means that all masters' disks were rolled back.
         let rolled_back = synced.revision < sync.previous_revision;

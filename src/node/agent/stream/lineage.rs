@@ -2,7 +2,7 @@
 
 use parking_lot::Mutex;
 use raftsman_api::lineage::history::{Conflict, LINEAGE_FILE, Lineage, may_follow};
-use raftsman_proto::v1::{FollowedLineage, Welcome};
+use raftsman_proto::v1::FollowedLineage;
 use raftsman_util::atomic_file::{self, Durability, PRIVATE_MODE};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -37,12 +37,10 @@ impl LineageFile {
     }
 
     /// Checks a master's history, and stores it if it is new.
-    pub(super) async fn follow(&self, welcome: &Welcome) -> Result<(), Conflict> {
-        let origin = welcome.origin.as_deref();
-        may_follow(self.followed.lock().as_ref(), origin, welcome.epoch)?;
+    pub(super) async fn follow(&self, origin: &str, epoch: u64) -> Result<(), Conflict> {
+        may_follow(self.followed.lock().as_ref(), origin, epoch)?;
 
-        let Some(origin) = origin else { return Ok(()) };
-        let lineage = Lineage { origin: origin.to_owned(), epoch: welcome.epoch };
+        let lineage = Lineage { origin: origin.to_owned(), epoch };
         *self.followed.lock() = Some(lineage.clone());
         if self.saved.lock().as_ref() == Some(&lineage) {
             return Ok(());
@@ -80,8 +78,7 @@ mod tests {
             ("first", 7, Ok(())),
             ("first", 0, Err(Conflict::Superseded)),
         ] {
-            let welcome = Welcome { origin: Some(origin.to_owned()), epoch, ..Welcome::default() };
-            assert_eq!(LineageFile::load(dir.path()).follow(&welcome).await, expected);
+            assert_eq!(LineageFile::load(dir.path()).follow(origin, epoch).await, expected);
         }
     }
 }

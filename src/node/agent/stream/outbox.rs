@@ -148,7 +148,6 @@ impl Outbox {
 
     /// Waits until all pod reports are acknowledged.
     pub async fn wait_for_pod_acks(&self) {
-        // Older masters do not acknowledge driver reports.
         while self.inner.lock().pending.keys().any(|(_, kind)| *kind < ReportKind::Volume) {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }

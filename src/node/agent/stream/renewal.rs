@@ -170,7 +170,7 @@ impl CertificateRenewer {
         }
     }
 
-    /// Tries each master in turn. Those of an older version return an error for the path.
+    /// Tries each master in turn.
     async fn renew(&self, pems: &Pems) -> Result<(), RenewalError> {
         let request = HostKey::with_key(&self.node, &pems.key)?.request;
         let request = RenewalRequest { certificate: pems.certificate.clone(), request };

@@ -9,6 +9,7 @@ use crate::fencing::{LeaseEpoch, LeaseState};
 use parking_lot::RwLock;
 use raftsman_api::heartbeat::MIN_INTERVAL;
 use raftsman_api::lineage::history::Conflict;
+use raftsman_api::release::OutsideWindow;
 use raftsman_node_monitoring::metrics::OperationMetrics;
 use raftsman_proto::batch::InvalidBatch;
 use raftsman_proto::v1::master_message::Message as FromMaster;
@@ -50,6 +51,8 @@ pub enum SessionEnd {
     UnknownDigest,
     #[error("{0}")]
     OtherHistory(Conflict),
+    #[error("{0}")]
+    MasterTooOld(OutsideWindow),
 }
 
 pub struct SessionContext<'a> {
@@ -158,6 +161,8 @@ fn build_hello(context: &SessionContext<'_>, desired: &DesiredState) -> Hello {
         address: context.address.to_string(),
         revision,
         epoch,
+        release: raftsman_util::version::RELEASE.to_owned(),
+        // Masters of 0.2.0 read these flags.
         mounts_tokens: true,
         enforces_policies: true,
         detects_rollback: true,
@@ -201,7 +206,11 @@ async fn handle_message(
 
     match message {
         FromMaster::Welcome(welcome) => {
-            context.lineage.follow(&welcome).await.map_err(SessionEnd::OtherHistory)?;
+            let Some(origin) = &welcome.origin else {
+                let host = format!("master {}", context.master);
+                return Err(SessionEnd::MasterTooOld(OutsideWindow::HostTooOld { host }));
+            };
+            context.lineage.follow(origin, welcome.epoch).await.map_err(SessionEnd::OtherHistory)?;
 
             *welcomed = true;
             handle_welcome(context, &welcome, start_epoch, desired);
@@ -212,7 +221,7 @@ async fn handle_message(
             desired.update_masters(&list);
             desired.notify_masters_changed();
         }
-        FromMaster::PoliciesFollow(_) => desired.policies_follow(),
+        FromMaster::PoliciesFollow(_) => {}
         FromMaster::HeartbeatAck(ack) => {
             let Some(sent) = heartbeats.acknowledge(ack.sequence) else { return Ok(()) };
             heartbeats.set_interval(context.lease.heartbeat_acknowledged(sent.boottime, &ack));

@@ -6,8 +6,8 @@ use raftsman_proto::v1::masters_server::{Masters, MastersServer};
 use raftsman_proto::v1::node_message::Message as Up;
 use raftsman_proto::v1::{
     Answer, Delete, DriversReport, HeartbeatAck, Hello, MasterList, MasterMessage, NodeMessage, PodCertificateRequest,
-    PodCertificateResponse, PodTokenRequest, PodTokenResponse, PoliciesFollow, Put, RenewRequest, RenewResponse,
-    Synced, VolumeReport, Welcome,
+    PodCertificateResponse, PodTokenRequest, PodTokenResponse, Put, RenewRequest, RenewResponse, Synced, VolumeReport,
+    Welcome,
 };
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -43,13 +43,13 @@ pub struct Cluster {
     objects: Mutex<Objects>,
     /// How many pod reports to reject before accepting one.
     pub reports_to_reject: Mutex<u32>,
-    /// Simulates masters that do not support network policies.
-    pub legacy: Mutex<bool>,
+    /// Simulates masters older than 0.2.0, which name no origin.
+    pub is_outdated: Mutex<bool>,
     /// UIDs of pods whose grant requests are answered with "gone".
     pub denied_grants: Mutex<Vec<String>>,
     /// How long a renewed lease is valid; `None` simulates an unresponsive leader.
     pub lease_duration: Mutex<Option<std::time::Duration>>,
-    /// The same for a lease that a heartbeat renews; `None` simulates older masters.
+    /// The same for a lease that a heartbeat renews; `None` leaves all renewals to `Renew`.
     pub heartbeat_lease_duration: Mutex<Option<std::time::Duration>>,
     /// The token to issue, if any.
     pub token: Mutex<Option<String>>,
@@ -184,10 +184,8 @@ impl Masters for Service {
 
         tokio::spawn(async move {
             let send = |message: Down| sender.send(Ok(MasterMessage { message: Some(message) }));
-            let mut initial = vec![Down::Welcome(Welcome { epoch: 1, masters: Vec::new(), voters: 0, origin: None })];
-            if !*service.cluster.legacy.lock() {
-                initial.push(Down::PoliciesFollow(PoliciesFollow {}));
-            }
+            let origin = (!*service.cluster.is_outdated.lock()).then(|| "origin".to_owned());
+            let mut initial = vec![Down::Welcome(Welcome { epoch: 1, masters: Vec::new(), voters: 0, origin })];
             initial
                 .extend(service.cluster.objects.lock().iter().map(|(key, (revision, json))| put(key, *revision, json)));
             initial.push(Down::Synced(Synced { revision: *service.cluster.revision.lock() }));

@@ -16,6 +16,7 @@ mod shutdown;
 mod static_pods;
 mod tenants;
 mod tokens;
+mod upgrade;
 
 use crate::testing::{Cluster, FakeImages, FakeMaster, FakeNetwork, FakePods, Received, TestPki};
 use crate::{Agent, Dependencies};

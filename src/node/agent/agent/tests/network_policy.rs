@@ -74,7 +74,7 @@ async fn a_pod_is_isolated_before_it_is_attached() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn policies_persist_under_masters_without_policy_support() {
+async fn policy_deleted_while_the_agent_was_down_is_removed() {
     let mut fixture = Fixture::new();
     let master = fixture.start_master().await;
     put_nodes(&master);
@@ -85,27 +85,10 @@ async fn policies_persist_under_masters_without_policy_support() {
     fixture.wait_for_phase("p1", "Running").await;
     agent.stop().await;
 
-    // An older version leads now: it sends pods, but no policies.
-    *fixture.cluster.legacy.lock() = true;
     master.delete(POLICIES, "default", "few", false);
     fixture.network.policies.lock().clear();
     let agent = fixture.start_agent(&[&master]);
-    master.put("pods", "default", "p2", pod("p2", json!({})));
-    fixture.wait_for_phase("p2", "Running").await;
-
-    let isolated_pod = |uid: &str| (uid.to_owned(), from_set());
-    let both = |all: &[(PolicyUpdate, Vec<String>)]| {
-        let known = |uid| all.iter().any(|(update, _)| update.pods.contains(&isolated_pod(uid)));
-        (known("p1") && known("p2")).then_some(())
-    };
-    wait_for_update(&fixture, both).await;
-    agent.stop().await;
-
-    // A newer version leads again: policies that it does not send are removed.
-    *fixture.cluster.legacy.lock() = false;
-    fixture.network.policies.lock().clear();
-    let agent = fixture.start_agent(&[&master]);
-    let open = ("p2".to_owned(), Some(Arc::default()));
+    let open = ("p1".to_owned(), Some(Arc::default()));
     wait_for_update(&fixture, |all| all.iter().any(|(update, _)| update.pods.contains(&open)).then_some(())).await;
 
     agent.stop().await;

@@ -26,6 +26,7 @@ use raftsman_node_monitoring::ServiceSyncs;
 use raftsman_node_monitoring::metrics::PodInventory;
 use raftsman_node_objects::cache::ObjectCache;
 use raftsman_node_volumes::VolumeHost;
+use raftsman_runtime::interface::Pods;
 use std::net::IpAddr;
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -131,13 +132,17 @@ pub(super) fn cluster_dns(config: &HostConfig) -> Result<IpAddr, AgentError> {
     })
 }
 
-pub(super) fn static_pod_sources(config: &HostConfig) -> Sources {
-    Sources {
+pub(super) async fn static_pod_sources(config: &HostConfig, pods: &dyn Pods) -> Result<Sources, AgentError> {
+    let is_configured = config.static_pod_path.is_some() || config.static_pod_url.is_some();
+    let existing = if is_configured { pods.pods().await? } else { Vec::new() };
+
+    Ok(Sources {
         directory: config.static_pod_path.clone(),
         url: config.static_pod_url.clone(),
         cache: state_dir(config).join("static-pods-of-url"),
         node: config.name.clone(),
-    }
+        existing: existing.into_iter().map(|pod| pod.spec.uid).collect(),
+    })
 }
 
 pub(super) fn lease_renewer(client: &Client, state: Arc<LeaseState>) -> LeaseRenewer {

@@ -120,7 +120,7 @@ fn restarted_agent_continues_from_node_declaration() {
 }
 
 #[test]
-fn local_volume_pod_is_not_fenced_once_node_has_witnesses() {
+fn local_volume_pod_is_not_fenced() {
     let fixture = Fixture::new(3);
     let put = |resource: &str, namespace: &str, name: &str, json: Value| {
         let key = (namespace.to_owned(), name.to_owned());
@@ -137,9 +137,6 @@ fn local_volume_pod_is_not_fenced_once_node_has_witnesses() {
 
     put("persistentvolumeclaims", "x", "c", json!({ "spec": { "volumeName": "v" } }));
     put("persistentvolumes", "", "v", volume("kubernetes.io/hostname"));
-    assert!(fixture.fencing.fences(&pod));
-
-    put("nodes", "", "n1", json!({ "metadata": { "annotations": { "raftsman.io/fencing-witnesses": "[]" } } }));
     assert!(!fixture.fencing.fences(&pod));
 
     put("persistentvolumes", "", "v", volume("topology.kubernetes.io/zone"));

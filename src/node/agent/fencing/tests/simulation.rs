@@ -46,7 +46,6 @@ struct Timing {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Bug {
     None,
-    /// As an older leader does, which the cluster level rules out.
     LeaderIgnoresWitnesses,
     OneConfirmationIsEnough,
     OneVouchIsEnough,

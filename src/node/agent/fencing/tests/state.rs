@@ -45,11 +45,11 @@ fn heartbeat_renews_the_lease_from_its_send_time() {
 }
 
 #[test]
-fn heartbeat_renews_nothing_through_an_older_master() {
+fn acknowledgement_without_a_duration_renews_nothing() {
     let (state, pods) = open(DEADLINE);
-    let older = HeartbeatAck { sequence: 2, ..HeartbeatAck::default() };
+    let empty = HeartbeatAck { sequence: 2, ..HeartbeatAck::default() };
 
-    assert_eq!(state.heartbeat_acknowledged(boottime(), &older), Duration::from_secs(1));
+    assert_eq!(state.heartbeat_acknowledged(boottime(), &empty), Duration::from_secs(1));
     assert_eq!(pods.lease(), FencingLease::default());
     assert_eq!(state.time_until_fallback(), None);
 }

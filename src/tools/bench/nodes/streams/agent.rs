@@ -77,6 +77,7 @@ impl Agent {
             address: self.host.address.to_string(),
             revision: self.revision,
             epoch: self.epoch,
+            release: raftsman_util::version::RELEASE.to_owned(),
             mounts_tokens: true,
             enforces_policies: true,
             detects_rollback: true,
