@@ -96,10 +96,6 @@ impl DataDir {
 
     /// Re-encrypts with this member's key the records that the sender encrypted with its `keys` or had yet to encrypt.
     pub(crate) fn reencrypt_snapshot(&self, snapshot: &SnapshotDir, keys: &[u8]) -> io::Result<()> {
-        if keys.is_empty() {
-            return Ok(());
-        }
-
         let (encryptor, settled) = self.encryptor.with_peer_keys(keys)?;
         let mut db = StateDb::new(self.engines.open(snapshot.name())?);
 

@@ -70,7 +70,7 @@ pub(super) fn reencrypt_record(encryptor: &Encryptor, revision: u64, stored: &[u
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raftsman_state::{Meta, Object, State, level};
+    use raftsman_state::Meta;
 
     fn record(resource: &str, text: &str) -> Vec<u8> {
         let key = Key::new(&Resource::from(resource), "default", "x");
@@ -100,29 +100,5 @@ mod tests {
 
         let tombstone = Record { key: Key::new(&"secrets".into(), "", "x"), previous: 1, content: None };
         assert_eq!(reencrypt_record(&encryptor, 7, &encode(&tombstone).unwrap()).unwrap(), None);
-    }
-
-    /// An older binary loads envelope records like any others, and then stops at the cluster level check.
-    #[test]
-    fn older_binary_reaches_the_level_check() {
-        let encryptor = Encryptor::for_test(&["secrets"]);
-        let report = level::report(&State::default().view(), 1, level::ENCRYPTION, "").unwrap();
-        let mut state = State::default();
-        let reported = state.apply(1, &report);
-        let raised = state.apply(1, &level::raise(&state.view(), &[1], 1).unwrap());
-
-        let mut loader = raftsman_state::Loader::new(State::default());
-        for change in reported.changes.iter().chain(&raised.changes) {
-            loader.add(change.key(), change.revision, Some(change.object.with_revision(change.revision)));
-        }
-
-        for revision in 3..6 {
-            let stored = reencrypt_record(&encryptor, revision, &record("secrets", "hidden")).unwrap().unwrap();
-            let Record { key, content, .. } = decode(&stored).unwrap();
-            let (meta, body) = content.unwrap();
-            loader.add(&key, revision, Some(Object::new(key.clone(), meta, &body, revision)));
-        }
-
-        assert_eq!(level::cluster_level(&loader.finish().view()), level::ENCRYPTION);
     }
 }

@@ -10,7 +10,7 @@ use crate::disk::engine::Batch;
 use crate::disk::record::{self, AppliedEntry, PendingChange, Progress, Record};
 use crate::disk::sessions::Sessions;
 use crate::encryption::Encryptor;
-use raftsman_state::{Resource, State, level};
+use raftsman_state::{Resource, State};
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
@@ -35,19 +35,13 @@ pub(super) struct Pending {
     /// The progress including all pending changes; `None` if nothing is pending.
     progress: Option<Progress>,
     encryptor: Arc<Encryptor>,
-    /// The cluster level including all pending changes. Below [`level::ENCRYPTION`], an older binary may have to read
-    /// what is written.
-    level: u32,
 }
 
 impl Pending {
     /// An empty buffer for a database that holds `state`.
     pub(super) fn new(state: &State, encryptor: &Arc<Encryptor>) -> Self {
-        let level = level::cluster_level(&state.view());
-        encryptor.observe_level(level);
         Self {
             encryptor: encryptor.clone(),
-            level,
             changes: BTreeMap::new(),
             bytes: 0,
             dropped: Vec::new(),
@@ -65,14 +59,6 @@ impl Pending {
             for change in &entry.applied.changes {
                 self.bytes += change.object.json_len();
                 self.changes.insert(change.revision, change.as_ref().into());
-
-                // Check the resource first: reading the JSON may decompress it.
-                if change.key().resource.as_str() == level::CLUSTER
-                    && let Some(level) = level::from_object(change.key(), &change.object.json())
-                {
-                    self.level = level;
-                    self.encryptor.observe_level(level);
-                }
             }
 
             for revision in &entry.applied.dropped {
@@ -87,11 +73,6 @@ impl Pending {
         }
 
         self.progress = Some(progress);
-    }
-
-    /// Whether all members can read encrypted records.
-    pub(super) fn can_encrypt(&self) -> bool {
-        self.level >= level::ENCRYPTION
     }
 
     pub(super) fn is_dirty(&self) -> bool {
@@ -113,11 +94,8 @@ impl Pending {
 
             if change.deleted || !self.encryptor.encrypts(&change.object.key.resource) {
                 batch.put(&key, &encoded);
-            } else if self.can_encrypt() {
-                batch.put(&key, &encrypted::encrypt_record(&self.encryptor, *revision, change.previous, &encoded)?);
             } else {
-                self.encryptor.mark_plaintext();
-                batch.put(&key, &encoded);
+                batch.put(&key, &encrypted::encrypt_record(&self.encryptor, *revision, change.previous, &encoded)?);
             }
         }
 

@@ -206,14 +206,13 @@ impl Writer {
                         drop(done.send(installed));
                     }
                     Command::Reencrypt { from, done } => {
-                        // Write first, so that the database has the cluster level that allows encrypted records.
+                        // Write first, so that the database has everything that was applied.
                         if !self.write().await {
                             return;
                         }
 
                         let result = match &mut self.db {
-                            Some(db) if self.pending.can_encrypt() => db.reencrypt(self.directory.encryptor(), from),
-                            Some(_) => Ok(Some(from)),
+                            Some(db) => db.reencrypt(self.directory.encryptor(), from),
                             None => Err(io::Error::other("the state database is closed")),
                         };
                         rt::step().await;

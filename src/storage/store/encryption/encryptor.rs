@@ -1,7 +1,7 @@
 //! Encrypts what a member writes to disk and decrypts what it reads. The log and the state decide what and when.
 
 use crate::codec::{decode, encode};
-use crate::encryption::filter::{ResourceFilter, name_finder};
+use crate::encryption::filter::ResourceFilter;
 use crate::encryption::key::{KEY_LEN, Key, KeyId};
 use crate::encryption::keyring::Keyring;
 use crate::encryption::metadata::MetadataFile;
@@ -9,9 +9,8 @@ use crate::encryption::status::{EncryptionStatus, PendingReencryption, count_obj
 use crate::encryption::{EncryptionConfig, KeyStore};
 use crate::files::{REPAIR_HINT, Tree};
 use bytes::Bytes;
-use memchr::memmem::Finder;
 use parking_lot::{Mutex, RwLock};
-use raftsman_state::{Resource, View, level};
+use raftsman_state::{Resource, View};
 use std::io;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -29,17 +28,11 @@ pub(crate) struct Encryptor {
     key_store: Option<Arc<dyn KeyStore>>,
     disabled_reason: String,
     filter: ResourceFilter,
-    /// Finds the cluster level object in an encoded transaction.
-    level_finder: Finder<'static>,
     keyring: RwLock<Arc<Keyring>>,
     /// Serializes key changes.
     key_lock: Mutex<()>,
     metadata: MetadataFile,
-    /// The cluster level is high enough for encryption.
-    enabled: AtomicBool,
-    /// The data directory was empty when this process started.
-    is_new: AtomicBool,
-    /// Sensitive data has been written unencrypted.
+    /// A received snapshot may hold sensitive data unencrypted.
     has_plaintext: AtomicBool,
     changed: watch::Sender<()>,
     /// During re-encryption, the range of revisions that remains.
@@ -58,12 +51,9 @@ impl Encryptor {
             key_store,
             disabled_reason,
             filter,
-            level_finder: name_finder(level::CLUSTER),
             keyring: RwLock::new(Arc::new(keyring)),
             key_lock: Mutex::default(),
             metadata,
-            enabled: AtomicBool::new(false),
-            is_new: AtomicBool::new(false),
             has_plaintext: AtomicBool::new(false),
             changed: watch::Sender::new(()),
             remaining: Mutex::default(),
@@ -88,9 +78,7 @@ impl Encryptor {
         let filter = ResourceFilter::new(resources.iter().map(|name| Resource::from(*name)).collect());
         let keys: Arc<dyn KeyStore> = Arc::new(crate::encryption::MemoryKeyStore::default());
         let keyring = Keyring::default().with_primary(Key::new([7; KEY_LEN]));
-        let this = Self::from_parts(Some(keys), String::new(), filter, keyring, MetadataFile::in_memory());
-        this.observe_level(level::ENCRYPTION);
-        Arc::new(this)
+        Arc::new(Self::from_parts(Some(keys), String::new(), filter, keyring, MetadataFile::in_memory()))
     }
 
     /// Loads the keys that the data directory needs, generating the first one on first start.
@@ -135,7 +123,7 @@ impl Encryptor {
                     let keyring = Keyring::default().with_primary(Key::generate()?);
                     match key_store.write(&keyring.to_text()) {
                         Ok(()) => keyring,
-                        // Not fatal: the member ran without encryption before this feature existed.
+                        // Not fatal: no data needs a key yet, and the status reports that encryption is off.
                         Err(error) => return disable(format!("failed to store a key: {error}")),
                     }
                 }
@@ -195,28 +183,13 @@ impl Encryptor {
         self.primary_key().map(|key| key.id)
     }
 
-    /// Records that the data directory was empty.
+    /// Records that the data directory was empty, so that it needs no re-encryption.
     pub(crate) fn mark_new(&self) {
-        self.is_new.store(true, Ordering::Release);
-    }
-
-    /// Enables encryption once the cluster level, from an entry or the state, is high enough.
-    pub(crate) fn observe_level(&self, level: u32) {
-        if level < level::ENCRYPTION || self.enabled.swap(true, Ordering::AcqRel) {
-            return;
-        }
-        if self.is_new.load(Ordering::Acquire)
-            && !self.has_plaintext.load(Ordering::Acquire)
-            && let Some(key) = self.primary_key_id()
+        if let Some(key) = self.primary_key_id()
             && let Err(error) = self.metadata.update(|stored| stored.settled = Some((key, self.filter.names())))
         {
             tracing::warn!(%error, "failed to update the encryption metadata; the disk will be re-encrypted unnecessarily");
         }
-        self.changed.send_replace(());
-    }
-
-    pub(crate) fn is_enabled(&self) -> bool {
-        self.enabled.load(Ordering::Acquire)
     }
 
     /// Records that sensitive data was written unencrypted.
@@ -233,11 +206,6 @@ impl Encryptor {
     /// See [`ResourceFilter::may_match_txn`].
     pub(crate) fn may_need_encryption(&self, txn: &[u8]) -> bool {
         self.key_store.is_some() && self.filter.may_match_txn(txn)
-    }
-
-    /// Whether an encoded transaction may change the cluster's level.
-    pub(crate) fn may_raise_level(&self, txn: &[u8]) -> bool {
-        self.key_store.is_some() && self.level_finder.find(txn).is_some()
     }
 
     /// Appends `plaintext` to `out`, encrypted and bound to `context`.
@@ -275,11 +243,8 @@ impl Encryptor {
         key.decrypt(context, rest).ok_or_else(damaged)
     }
 
-    /// Exports the keys for the receiver of a snapshot. Empty while encryption is not enabled.
+    /// Exports the keys for the receiver of a snapshot.
     pub(crate) fn export_keys(&self) -> io::Result<Bytes> {
-        if !self.is_enabled() {
-            return Ok(Bytes::new());
-        }
         let exported: ExportedKeys = (self.keyring.read().secrets(), !self.needs_reencryption());
         encode(&exported).map(Bytes::from)
     }
@@ -341,7 +306,7 @@ impl Encryptor {
 
     /// Whether some data on disk may be unencrypted or encrypted with an old key.
     pub(crate) fn needs_reencryption(&self) -> bool {
-        let Some(key) = self.primary_key_id().filter(|_| self.is_enabled()) else { return false };
+        let Some(key) = self.primary_key_id() else { return false };
         let settled = self.metadata.get().settled == Some((key, self.filter.names()));
         !settled || self.has_plaintext.load(Ordering::Acquire)
     }
@@ -373,15 +338,7 @@ impl Encryptor {
 
     /// Returns the status for display. `files` is the number of old log files.
     pub(crate) fn status(&self, view: &View, files: u64) -> EncryptionStatus {
-        let level = level::cluster_level(view);
-        let off = match (&self.key_store, self.is_enabled()) {
-            (None, _) => Some(self.disabled_reason.clone()),
-            (_, true) => None,
-            (_, false) => Some(format!(
-                "the cluster level is {level} and encryption needs {}: some master runs an older binary, or is held back",
-                level::ENCRYPTION
-            )),
-        };
+        let off = self.key_store.is_none().then(|| self.disabled_reason.clone());
 
         let left = self.needs_reencryption().then(|| {
             let revisions = self.remaining.lock().clone().unwrap_or(0..=u64::MAX);

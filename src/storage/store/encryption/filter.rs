@@ -12,7 +12,7 @@ pub(crate) struct ResourceFilter {
 }
 
 /// Returns a searcher for an encoded name: its length (one byte up to 127), then its bytes.
-pub(super) fn name_finder(name: &str) -> Finder<'static> {
+fn name_finder(name: &str) -> Finder<'static> {
     let mut bytes = Vec::with_capacity(name.len() + 2);
     crate::codec::encode_length(name.len(), &mut bytes);
     bytes.extend_from_slice(name.as_bytes());

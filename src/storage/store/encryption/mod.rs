@@ -13,20 +13,18 @@
 //! - **In the log**, the command of an entry that names such a resource is encrypted, and prefixed with a marker that
 //!   no transaction starts with. Groups, checksums and recovery are unaffected.
 //! - **In the state**, a change record is encrypted and stored as the JSON of a record of [`crate::disk`]'s own
-//!   resource. A binary without encryption support reads it without error, reaches the cluster level, and reports that
-//!   it is too old.
+//!   resource.
 //! - **Snapshots** are the state's files. The keys are sent ahead of them, and the receiver re-encrypts everything with
 //!   its own key before installing the snapshot.
 //! - **The metadata file** (`sealing/note` in the data directory) lists the keys needed to read the data, so that a
 //!   member can report lost keys. It also names the key that all data is encrypted with, once that is certain.
 //!
-//! # Enabling and re-encryption
+//! # Re-encryption
 //!
-//! Encryption starts with the entry that raises the cluster level to [`raftsman_state::level::ENCRYPTION`]; until then
-//! an older binary may return. At that point, and whenever the key or the resources change, all data is rewritten in
-//! the background ([`reencrypt`]): the state's records and their tables, then a snapshot. The log switches to brand-new
-//! files, and the old ones are deleted once they are no longer needed. The old key is deleted last. If interrupted at
-//! any point, the process starts over.
+//! If the data directory was written without encryption, and whenever the key or the resources change, all data is
+//! rewritten in the background ([`reencrypt`]): the state's records and their tables, then a snapshot. The log switches to
+//! brand-new files, and the old ones are deleted once they are no longer needed. The old key is deleted last. If
+//! interrupted at any point, the process starts over.
 
 mod encryptor;
 mod filter;

@@ -8,7 +8,6 @@ use crate::raft::types::{Raft, Snapshot};
 use crate::rt::{self, Instant};
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
-use raftsman_state::level;
 use raftsman_state::store::StoreError;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -78,8 +77,8 @@ impl Reencryptor {
     }
 
     async fn run_once(&self) -> Result<(), StoreError> {
-        // The entry that raises the level may not be applied yet.
-        self.wait_until(|core, _| level::cluster_level(&core.published.view()) >= level::ENCRYPTION).await?;
+        // Raft replays the log when it starts.
+        self.wait_until(|_, _| true).await?;
         let Some(key) = self.encryptor.primary_key_id() else { return Ok(()) };
         self.encryptor.begin_reencryption();
         tracing::info!(%key, "re-encrypting this master's disk");

@@ -13,7 +13,7 @@ pub struct EncryptionStatus {
     pub file: String,
     /// The resources that are encrypted.
     pub resources: Vec<String>,
-    /// Why encryption is disabled or not active yet.
+    /// Why encryption is disabled.
     pub off: Option<String>,
     /// The data not yet encrypted with the primary key; `None` if everything is.
     pub left: Option<PendingReencryption>,

@@ -5,7 +5,7 @@ use crate::encryption::keyring::Keyring;
 use crate::encryption::{EncryptionConfig, Encryptor, KeyStore, MemoryKeyStore};
 use crate::files::{RealTree, Tree};
 use proptest::prelude::*;
-use raftsman_state::{Body, Compare, Key as Name, Meta, Op, Resource, Txn, level};
+use raftsman_state::{Body, Compare, Key as Name, Meta, Op, Resource, Txn};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -107,11 +107,7 @@ fn old_key_is_kept_until_reencryption_finishes() {
     let keys = Arc::new(MemoryKeyStore::default());
     let encryptor = open(directory.path(), &keys).unwrap();
     encryptor.mark_new();
-    assert!(!encryptor.is_enabled() && !encryptor.needs_reencryption());
-    encryptor.observe_level(level::ENCRYPTION - 1);
-    assert!(!encryptor.is_enabled());
-    encryptor.observe_level(level::ENCRYPTION);
-    assert!(encryptor.is_enabled() && !encryptor.needs_reencryption(), "nothing was written before");
+    assert!(!encryptor.needs_reencryption(), "nothing was written before");
     let mut ciphertext = Vec::new();
     encryptor.encrypt(b"a", b"text", &mut ciphertext).unwrap();
     let old = encryptor.primary_key_id().unwrap();
@@ -122,7 +118,6 @@ fn old_key_is_kept_until_reencryption_finishes() {
     assert_eq!(encryptor.decrypt(b"a", &ciphertext).unwrap(), b"text");
     // Interrupted before it finished.
     let encryptor = open(directory.path(), &keys).unwrap();
-    encryptor.observe_level(level::ENCRYPTION);
     assert!(encryptor.needs_reencryption() && encryptor.primary_key_id() == Some(new));
     assert_eq!(encryptor.decrypt(b"a", &ciphertext).unwrap(), b"text");
     encryptor.finish_reencryption(old).unwrap();
@@ -135,7 +130,6 @@ fn old_key_is_kept_until_reencryption_finishes() {
     let text = Keyring::parse(&keys.read().unwrap().unwrap()).unwrap().with_primary(Key::new([3; 32])).to_text();
     keys.write(&text).unwrap();
     let encryptor = open(directory.path(), &keys).unwrap();
-    encryptor.observe_level(level::ENCRYPTION);
     assert!(encryptor.needs_reencryption() && encryptor.primary_key_id() == Some(Key::new([3; 32]).id));
     // The number of keys is limited.
     let rotations = (0..20).take_while(|_| encryptor.rotate().is_ok()).count();
@@ -148,9 +142,7 @@ fn snapshot_receiver_decrypts_with_sender_keys() {
     let receiver_dir = tempfile::tempdir().unwrap();
     let sender = open(sender_dir.path(), &Arc::default()).unwrap();
     let receiver = open(receiver_dir.path(), &Arc::default()).unwrap();
-    assert!(sender.export_keys().unwrap().is_empty(), "before encryption is enabled");
 
-    sender.observe_level(level::ENCRYPTION);
     let mut ciphertext = Vec::new();
     sender.encrypt(b"a", b"text", &mut ciphertext).unwrap();
     assert!(receiver.decrypt(b"a", &ciphertext).is_err());

@@ -1,11 +1,9 @@
 //! Encryption of log entries at rest. See [`crate::encryption`] for the format.
 
-use crate::codec::decode;
 use crate::encryption::Encryptor;
 use crate::raft::types::{Command, Entry};
 use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
-use raftsman_state::{Txn, level};
 use std::io;
 
 /// Prefix of an encrypted command. No transaction starts with it: it encodes an out-of-range integer.
@@ -21,20 +19,7 @@ fn context(index: u64) -> [u8; 11] {
 pub(super) fn encrypt(encryptor: &Encryptor, entry: &Entry) -> io::Result<Option<Entry>> {
     let EntryPayload::Normal(Command(command)) = &entry.payload else { return Ok(None) };
 
-    let is_sensitive = encryptor.may_need_encryption(command);
-    let enabled = encryptor.is_enabled();
-    if !enabled && encryptor.may_raise_level(command) {
-        // Entries after a level change may need encryption.
-        if let Some(level) = decode::<Txn>(command).ok().as_ref().and_then(level::changed_by) {
-            encryptor.observe_level(level);
-        }
-    }
-
-    if !is_sensitive {
-        return Ok(None);
-    }
-    if !enabled {
-        encryptor.mark_plaintext();
+    if !encryptor.may_need_encryption(command) {
         return Ok(None);
     }
 

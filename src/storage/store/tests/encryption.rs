@@ -1,7 +1,6 @@
 //! Tests of encryption at rest: a member's files must not contain the plaintext of encrypted objects.
 
 use crate::harness::{Cluster, committed};
-use crate::levels::report_levels;
 use raftsman_state::store::Store;
 use raftsman_state::{Body, Key, Meta, Op, Resource, Txn, View};
 use raftsman_store::{EncryptionConfig, KeyStore, RaftStore, StoreConfig};
@@ -33,10 +32,8 @@ impl KeyStore for FileKeys {
     }
 }
 
-/// Configures a member like a binary without encryption support.
 fn without_encryption(config: &mut StoreConfig) {
     config.snapshot_every = 64;
-    config.level = 1;
 }
 
 fn with_encryption(config: &mut StoreConfig) {
@@ -98,17 +95,15 @@ fn assert_encrypted(cluster: &Cluster, context: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn unencrypted_directory_opens_and_is_encrypted_after_upgrade() {
+async fn unencrypted_directory_opens_and_is_encrypted() {
     let mut cluster = Cluster::start(3, without_encryption).await;
-    assert_eq!(report_levels(&cluster, [1, 1, 1]).await, 1);
     put(&cluster, "secrets", SECRET_TEXT, 100).await;
     put(&cluster, "configmaps", PUBLIC_TEXT, 100).await;
     assert!((1..=3).all(|id| !files_containing(&cluster.directory(id), SECRET_TEXT).is_empty()));
 
-    // Upgrade the members one by one. Encryption starts only after the last one.
     cluster.settings = with_encryption;
     for id in 1..=3 {
-        assert!(cluster.store(cluster.leader().await).encryption_status().off.is_some());
+        assert!(cluster.store(id).encryption_status().off.is_some());
         cluster.crash(id).await;
         cluster.run(id).await;
         cluster.ready(id).await;
@@ -116,7 +111,7 @@ async fn unencrypted_directory_opens_and_is_encrypted_after_upgrade() {
 
     put(&cluster, "secrets", SECRET_TEXT, 10).await;
     let expected = content(&cluster.store(1).read().await.unwrap());
-    assert_eq!((expected.len(), report_levels(&cluster, [2, 2, 2]).await), (60, 2));
+    assert_eq!(expected.len(), 60);
 
     wait_for_reencryption(&cluster).await;
     assert_eq!(content(&cluster.store(1).read().await.unwrap()), expected);

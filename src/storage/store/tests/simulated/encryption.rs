@@ -1,11 +1,12 @@
 //! Tests of encryption at rest while members crash, lose their disks and rotate keys.
 
 use super::{form_cluster, leader};
-use raftsman_state::{Body, Key, Meta, Op, Outcome, Resource, Txn, level};
+use raftsman_state::{Body, Key, Meta, Op, Outcome, Resource, Txn};
 use raftsman_store::sim::{self, Client, Crash, DiskFaults, SimRng, World};
 use raftsman_store::{EncryptionConfig, MemoryKeyStore};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// Occurs in every Secret and nowhere else.
@@ -16,13 +17,15 @@ const PUBLIC_TEXT: &str = "everybody-may-read-this";
 
 type Keys = BTreeMap<u64, Arc<MemoryKeyStore>>;
 
-fn world(seed: u64) -> (Arc<World>, Keys) {
+/// A member encrypts if `has_keys` is set when it starts.
+fn world(seed: u64, has_keys: Arc<AtomicBool>) -> (Arc<World>, Keys) {
     let keys: Keys = (1..=3).map(|id| (id, Arc::default())).collect();
     let member_keys = keys.clone();
     let world = World::new(seed, 3, move |config| {
         config.snapshot_every = 60;
-        config.encryption =
-            Some(EncryptionConfig { keys: member_keys[&config.member].clone(), resources: vec!["secrets".into()] });
+        config.encryption = has_keys
+            .load(Ordering::Relaxed)
+            .then(|| EncryptionConfig { keys: member_keys[&config.member].clone(), resources: vec!["secrets".into()] });
     });
     (Arc::new(world), keys)
 }
@@ -51,28 +54,6 @@ async fn start_all(world: &World, context: &str) -> Client {
 
         assert!(sim::elapsed() - start < Duration::from_secs(600), "{context}: not all members became ready");
         sim::sleep(Duration::from_millis(20)).await;
-    }
-}
-
-/// Reports encryption support for every member and raises the cluster level.
-async fn raise_level(world: &World, context: &str) {
-    loop {
-        let leader = start_all(world, context).await;
-        for id in world.machines() {
-            if let Some(txn) = level::report(&leader.view(), id, level::ENCRYPTION, "") {
-                let _ = leader.propose(txn).await;
-            }
-        }
-
-        if let (Ok(view), Some(term)) = (leader.read().await, leader.leadership().leading) {
-            match level::raise(&view, &world.machines(), term) {
-                Some(txn) => drop(leader.propose(txn).await),
-                None if level::cluster_level(&view) >= level::ENCRYPTION => return,
-                None => {}
-            }
-        }
-
-        sim::sleep(Duration::from_millis(50)).await;
     }
 }
 
@@ -119,9 +100,8 @@ async fn assert_encrypted(world: &World, keys: &Keys, context: &str) {
 #[test]
 fn new_cluster_never_writes_plaintext_secrets() {
     sim::run(61, async {
-        let (world, keys) = world(61);
+        let (world, keys) = world(61, Arc::new(AtomicBool::new(true)));
         form_cluster(&world).await;
-        raise_level(&world, "new").await;
 
         let client = start_all(&world, "new").await;
         for n in 0..200 {
@@ -151,11 +131,12 @@ fn new_cluster_never_writes_plaintext_secrets() {
     .unwrap();
 }
 
-/// Starts below the encryption level, then randomly rotates keys, crashes members and wipes disks. Returns the number
+/// Starts without encryption, then randomly rotates keys, crashes members and wipes disks. Returns the number
 /// of rotations.
 fn run_random_faults(seed: u64) -> u64 {
     sim::run(seed, async move {
-        let (world, keys) = world(seed);
+        let has_keys = Arc::new(AtomicBool::new(false));
+        let (world, keys) = world(seed, has_keys.clone());
         let mut rng = SimRng::new(seed);
         let context = format!("seed {seed}");
         form_cluster(&world).await;
@@ -166,7 +147,9 @@ fn run_random_faults(seed: u64) -> u64 {
             client.propose(put("secrets", &format!("s{}", n % 20), SECRET_TEXT)).await.unwrap();
         }
 
-        raise_level(&world, &context).await;
+        has_keys.store(true, Ordering::Relaxed);
+        (1..=3).for_each(|id| world.crash(id, Crash::Process));
+        start_all(&world, &context).await;
 
         let mut rotations = 0;
         for step in 0..rng.range(20..120) {
