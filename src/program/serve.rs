@@ -54,6 +54,12 @@ fn run_host(
     let config = HostConfig { level_at_most: level_at_most.or(config.level_at_most), ..config };
     let role = if config.has_role(Role::Node) { Role::Node } else { Role::Master };
 
+    // First, so that a refusal leaves the whole host as the previous binary needs it.
+    if config.has_role(Role::Master) {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("start threads")?;
+        runtime.block_on(raftsman_master::check_window(&config)).map_err(Failure::of_master)?;
+    }
+
     if config.network.path_mtu().is_some()
         && let Err(error) = raftsman_network::survey::enable_tcp_mtu_probing()
     {

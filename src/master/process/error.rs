@@ -1,6 +1,7 @@
 //! Fatal errors of a master.
 
 use ipnet::IpNet;
+use raftsman_api::release::{OLDEST_LEVEL, OLDEST_RELEASE, OutsideWindow};
 use raftsman_apiserver::{AuditError, ServerError};
 use raftsman_config::PerFamily;
 use raftsman_master_leader::SchedulingError;
@@ -24,6 +25,9 @@ pub enum MasterError {
     Pki(#[source] PkiError),
     #[error("cannot listen on {address}: {source}; is another process using it?")]
     Listen { address: SocketAddr, source: io::Error },
+    /// A running master cannot share a cluster with this one. A restart succeeds once it is stopped or upgraded.
+    #[error("nothing was changed: {0}")]
+    Window(#[source] OutsideWindow),
     /// The store cannot be opened, restored or recovered.
     #[error("store: {0}")]
     Store(#[source] StoreError),
@@ -65,6 +69,10 @@ pub enum ConfigError {
         "this binary is held at level {max_level} (`levelAtMost` in its configuration, --level-at-most or RAFTSMAN_LEVEL_AT_MOST), below the cluster's level, {required}, which cannot be lowered: remove the setting"
     )]
     LevelTooLow { max_level: u32, required: u32 },
+    #[error(
+        "this release cannot be held at level {max_level} (`levelAtMost` in its configuration, --level-at-most or RAFTSMAN_LEVEL_AT_MOST), because it can be rolled back only to {OLDEST_RELEASE}: set {OLDEST_LEVEL}, or remove the setting"
+    )]
+    LevelBelowWindow { max_level: u32 },
     #[error("{0}")]
     Scheduler(#[source] SchedulingError),
     #[error("{0}")]

@@ -17,6 +17,7 @@ mod serve;
 mod standalone;
 mod store_config;
 mod tiebreaker;
+mod window;
 
 pub use error::{ConfigError, MasterError, RangeMismatch, StopReason};
 pub use offline::{Recovery, restore};
@@ -24,3 +25,4 @@ pub use raftsman_master_backups::ScheduledBackups;
 pub use raftsman_pki::Pems;
 pub use serve::run;
 pub use standalone::{Standalone, StandaloneConfig, StandaloneError};
+pub use window::check_window;

@@ -4,7 +4,7 @@ use crate::{ConfigError, MasterError};
 use raftsman_config::{HostConfig, MasterAddress, RaftProfile};
 use raftsman_master_base::{DiskKeys, encrypted};
 use raftsman_pki::HostCredentials;
-use raftsman_state::level::LEVEL;
+use raftsman_state::level::{LEVEL, OLDEST_PEER};
 use raftsman_store::{EncryptionConfig, MemberAddress, PeersFile, Profile, StoreConfig};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -18,7 +18,19 @@ pub fn own_level(config: &HostConfig) -> u32 {
     config.level_at_most.map_or(LEVEL, |max_level| LEVEL.min(max_level))
 }
 
+/// Rejects a hold whose promise this binary cannot keep: it behaves as at level [`OLDEST_PEER`] on data of any lower one.
+pub fn check_held_level(config: &HostConfig) -> Result<(), MasterError> {
+    match config.level_at_most {
+        Some(max_level) if max_level < OLDEST_PEER => {
+            Err(MasterError::Config(ConfigError::LevelBelowWindow { max_level }))
+        }
+        _ => Ok(()),
+    }
+}
+
 pub fn store_config(config: &HostConfig, tls: HostCredentials) -> Result<StoreConfig, MasterError> {
+    check_held_level(config)?;
+
     let member_id = own_master(config)?.id;
     let member_address = |master: &MasterAddress| MemberAddress {
         id: master.id,

@@ -56,6 +56,6 @@ pub use encryption::MemoryKeyStore;
 pub use encryption::{EncryptionConfig, EncryptionStatus, KeyStore, PendingReencryption};
 pub use member::{is_tiebreaker, last_member_id, raise_priority, was_removed};
 pub use peers::{MASTERS, PeerPort, PeersService};
-pub use peers_file::PeersFile;
+pub use peers_file::{PeersFile, SavedMaster, SavedPeers};
 pub use store::RaftStore;
 pub use transfer_hook::LeaderTransferHook;

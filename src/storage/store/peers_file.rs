@@ -9,6 +9,7 @@ use crate::files::{Files, RealFiles};
 use crate::member::{Core, RaftState};
 use crate::raft::types::Member;
 use crate::rt;
+use raftsman_state::level;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io;
@@ -19,7 +20,7 @@ use std::time::Duration;
 const FILE: &str = "masters.json";
 const TEMP_FILE: &str = "masters.json.new";
 
-/// Applies after a failed write.
+/// Applies after a failed write, and while the cluster level is below the oldest supported one.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// The file `masters.json` in a directory of the host.
@@ -35,20 +36,23 @@ impl std::fmt::Debug for PeersFile {
 /// The content of the peers file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct SavedPeers {
+pub struct SavedPeers {
     pub(crate) cluster_id: String,
     /// The lineage of the members' data; see [`crate::lineage`].
     pub(crate) lineage: u64,
     /// Sorted by ID, then name.
-    pub(crate) masters: Vec<Master>,
+    pub masters: Vec<SavedMaster>,
+    /// The cluster has reached [`level::OLDEST_PEER`], so a starting master need not ask the others for their release.
+    #[serde(default)]
+    pub is_within_window: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Master {
-    pub(crate) id: u64,
-    pub(crate) name: String,
+pub struct SavedMaster {
+    pub id: u64,
+    pub name: String,
     /// The address of its peer service.
-    pub(crate) address: String,
+    pub address: String,
     pub(crate) voter: bool,
 }
 
@@ -61,7 +65,7 @@ impl SavedPeers {
         }
 
         let voters: Vec<u64> = raft_state.members.voter_ids().collect();
-        let master = |(id, member): (&u64, &Member)| Master {
+        let master = |(id, member): (&u64, &Member)| SavedMaster {
             id: *id,
             name: member.name.clone(),
             address: member.address.clone(),
@@ -72,13 +76,14 @@ impl SavedPeers {
             cluster_id: cluster.to_owned(),
             lineage,
             masters: raft_state.members.nodes().map(master).collect(),
+            is_within_window: false,
         })
     }
 
     /// The members by id.
     pub(crate) fn members(&self) -> BTreeMap<u64, Member> {
         let member =
-            |master: &Master| (master.id, Member { name: master.name.clone(), address: master.address.clone() });
+            |master: &SavedMaster| (master.id, Member { name: master.name.clone(), address: master.address.clone() });
         self.masters.iter().map(member).collect()
     }
 }
@@ -99,7 +104,11 @@ impl PeersFile {
     }
 
     /// Returns `None` if the file is absent or belongs to another cluster.
-    pub(crate) fn read(&self, cluster: &str) -> io::Result<Option<SavedPeers>> {
+    ///
+    /// # Errors
+    ///
+    /// The file is unreadable or damaged.
+    pub fn read(&self, cluster: &str) -> io::Result<Option<SavedPeers>> {
         if !self.0.list()?.iter().any(|name| name == FILE) {
             return Ok(None);
         }
@@ -142,14 +151,16 @@ pub(crate) async fn sync_peers_file(core: Weak<Core>, peers_file: PeersFile) {
     loop {
         let current = {
             let Some(core) = core.upgrade() else { return };
-            SavedPeers::from_raft_state(
+            let is_within_window = level::cluster_level(&core.published.view()) >= level::OLDEST_PEER;
+            let peers = SavedPeers::from_raft_state(
                 &core.config.cluster_id,
                 core.peer_handler.lineage(),
                 &raft_state.borrow_and_update(),
-            )
+            );
+            peers.map(|peers| SavedPeers { is_within_window, ..peers })
         };
 
-        let mut retry = false;
+        let mut retry = current.as_ref().is_some_and(|current| !current.is_within_window);
         if let Some(current) = current.filter(|current| saved.as_ref() != Some(current)) {
             let inner = peers_file.clone();
             let writing = current.clone();

@@ -59,6 +59,8 @@ pub struct MemberStatus {
     pub api: Arc<Api>,
     /// The nodes and masters that were rejected for following another history.
     pub lineage: Arc<dyn WarningSource>,
+    /// The masters whose release cannot run with this one.
+    pub window: Arc<dyn WarningSource>,
     pub problems: Arc<Problems>,
     /// The PKI directory.
     pub pki: PathBuf,
@@ -94,6 +96,7 @@ impl MemberStatus {
                 self.leader_status.warnings(),
                 self.problems.warnings(),
                 self.lineage.warnings(),
+                self.window.warnings(),
                 self.logs.shipper.warnings(),
             ]
             .concat(),

@@ -2,6 +2,7 @@
 
 use super::storage::Storage;
 use crate::MasterError;
+use crate::window::WindowMonitor;
 use raftsman_apiserver::write::Api;
 use raftsman_apiserver::{ApiConfig, Auditor, BackupSource, ConnectedClients, HttpWebhookClient, NodeClients};
 use raftsman_config::HostConfig;
@@ -29,6 +30,7 @@ pub struct Master {
 
     pub certificates: Arc<Certificates>,
     pub peers: Arc<Peers>,
+    pub window: Arc<WindowMonitor>,
     pub support: Arc<SupportOperations>,
     pub federation: Arc<Federation>,
 
@@ -101,6 +103,7 @@ impl Master {
             shutdown,
             certificates,
             peers,
+            window: Arc::default(),
             support: Arc::new(support),
             federation: Arc::new(federation),
             api,
@@ -137,6 +140,7 @@ impl Master {
     pub fn member_status(&self, backups: Arc<BackupStatus>) -> Arc<MemberStatus> {
         Arc::new(MemberStatus {
             lineage: self.lineage.clone(),
+            window: self.window.clone(),
             store: self.store.clone(),
             peers: self.peers.clone(),
             credentials: self.credentials.clone(),

@@ -37,6 +37,7 @@ impl Running {
         let Master { config, store, member_id, .. } = master;
         let host_network = HostNetwork { config, store: &**store, member: *member_id, members: store.members() };
         let follow_level = || level::run(store.clone(), *member_id, own_level(config));
+        let watch_window = || master.window.run(config, &master.credentials, store);
         let mut store_ended = store.ended();
 
         tokio::select! {
@@ -55,6 +56,7 @@ impl Running {
             never = restart_on_panic("token-keys", || rotations.token_keys.maintain()) => match never {},
             never = restart_on_panic("store-quota", || master.monitor.run()) => match never {},
             never = restart_on_panic("host-network", || host_network.run()) => match never {},
+            never = restart_on_panic("upgrade-window", watch_window) => match never {},
             never = release_unused_code(config.tiebreaker, store.leadership()) => match never {},
             error = restart_on_panic("cluster-level", follow_level) => Some(StopReason::Level(error)),
         }

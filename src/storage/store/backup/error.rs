@@ -1,6 +1,7 @@
 //! Why a restore or a recovery was refused or failed. Callers receive these in [`StoreError::Storage`].
 
 use openraft::errors::MembershipError;
+use raftsman_api::release::OLDEST_RELEASE;
 use raftsman_state::Key;
 use raftsman_state::store::StoreError;
 use std::io;
@@ -19,6 +20,10 @@ pub(super) enum RestoreError {
         masters.join(" and ")
     )]
     PeersHaveData { masters: Vec<String> },
+    #[error(
+        "{master} still runs, with a release older than {OLDEST_RELEASE}: stop it and empty its DATA_DIR/store first"
+    )]
+    OldMasterRuns { master: String },
     /// The revision is newer than the backup, or belongs to two objects.
     #[error("the backup is corrupt: {key} has the invalid revision {revision}")]
     InvalidRevision { key: Key, revision: u64 },
@@ -53,6 +58,8 @@ pub(super) enum RecoveryError {
         /// Whether this member counts towards the quorum.
         is_voter: bool,
     },
+    #[error("{master} still runs, with a release older than {OLDEST_RELEASE}: stop it, then recover again")]
+    OldMasterRuns { master: String },
     #[error("failed to build the member records: {0}")]
     MemberRecords(#[source] serde_json::Error),
     #[error("invalid membership: {0}")]

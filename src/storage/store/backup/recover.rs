@@ -14,7 +14,7 @@ use crate::environment::Environment;
 use crate::files::DirectoryLock;
 use crate::lineage;
 use crate::member::voter_record_ops;
-use crate::peers::PeerIdentity;
+use crate::peers::{PeerError, PeerIdentity};
 use crate::raft::types::{LogId, Member, Membership, term_of};
 use crate::raft::{Published, StateMachine};
 use futures::FutureExt;
@@ -187,10 +187,18 @@ impl Recovery {
         let others = voters.iter().filter(|id| **id != config.member);
         let probes = others.filter_map(|id| self.nodes.get(id).map(|node| (*id, node))).map(|(id, node)| async move {
             let probes = async { transport.peer(id, node)?.identity(config.member, PROBE_TIMEOUT).await };
-            let has_data = |identity: &PeerIdentity| identity.last_log.is_some() && identity.lineage == lineage;
-            (id, node.clone(), probes.await.ok().filter(has_data))
+            (id, node.clone(), probes.await)
         });
-        let probes = futures::future::join_all(probes).await;
+        let responses = futures::future::join_all(probes).await;
+
+        let has_data = |identity: &PeerIdentity| identity.last_log.is_some() && identity.lineage == lineage;
+        let mut probes = Vec::new();
+        for (id, node, response) in responses {
+            if let Err(PeerError::TooOld(_)) = response {
+                return Err(RecoveryError::OldMasterRuns { master: node.name }.into());
+            }
+            probes.push((id, node, response.ok().filter(has_data)));
+        }
 
         self.plan.lost_voters = probes
             .iter()

@@ -12,7 +12,7 @@ use crate::disk::{AppliedEntry, Progress};
 use crate::files::DirectoryLock;
 use crate::lineage;
 use crate::member::MEMBERS;
-use crate::peers::{PeerIdentity, Transport};
+use crate::peers::{PeerError, PeerIdentity, Transport};
 use crate::raft::types::{LogId, Member, Membership};
 use raftsman_backup::{Item, Reader};
 use raftsman_state::store::StoreError;
@@ -96,9 +96,17 @@ async fn check_peers_empty(config: &StoreConfig, transport: &dyn Transport) -> R
     let others = config.members.iter().filter(|member| member.id != config.member);
     let probe = futures::future::join_all(others.map(|other| async move {
         let probe = async { transport.peer(other.id, &other.into())?.identity(config.member, PROBE_TIMEOUT).await };
-        matches!(probe.await, Ok(PeerIdentity { last_log: Some(_), .. })).then_some(other.name.as_str())
+        (other, probe.await)
     }));
-    let masters: Vec<String> = probe.await.into_iter().flatten().map(str::to_owned).collect();
+
+    let mut masters = Vec::new();
+    for (other, response) in probe.await {
+        match response {
+            Ok(PeerIdentity { last_log: Some(_), .. }) => masters.push(other.name.clone()),
+            Err(PeerError::TooOld(_)) => return Err(RestoreError::OldMasterRuns { master: other.name.clone() }.into()),
+            Ok(_) | Err(_) => {}
+        }
+    }
 
     if masters.is_empty() { Ok(()) } else { Err(RestoreError::PeersHaveData { masters }.into()) }
 }

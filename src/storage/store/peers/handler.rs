@@ -6,7 +6,7 @@ use crate::log::LogStorage;
 use crate::member::{Admission, Capacity, Lease, OwnWrites};
 use crate::metrics::{Metrics, Queue};
 use crate::peers::receive::{ReceivedSnapshot, SnapshotReceiver};
-use crate::peers::{Append, AppendResponse, BoxedStream, ForeignCallers, LeaderContacts, PeerIdentity};
+use crate::peers::{Append, AppendResponse, BoxedStream, ForeignCallers, LeaderContacts, PeerIdentity, Window};
 use crate::raft::Published;
 use crate::raft::types::{Command, Raft, TypeConfig, Vote};
 use crate::rt::{self, Instant};
@@ -97,6 +97,7 @@ pub(crate) struct PeerHandler {
     /// See [`crate::lineage`].
     lineage: AtomicU64,
     pub(crate) foreign_callers: ForeignCallers,
+    pub(crate) window: Arc<Window>,
     /// See [`PeerIdentity::quorum_since`].
     pub(crate) quorum_since: RwLock<Option<u64>>,
     forwarded: Admission,
@@ -130,6 +131,7 @@ impl PeerHandler {
             contacts: Arc::default(),
             lineage: AtomicU64::new(lineage),
             foreign_callers: ForeignCallers::default(),
+            window: Arc::new(Window::new(published.clone())),
             quorum_since: RwLock::default(),
             sent_commit: AtomicU64::new(0),
             forwarded,
@@ -368,7 +370,7 @@ impl PeerHandler {
             return Err(HandlerError::Unavailable("this member is starting".into()));
         }
 
-        let epoch = Some(self.published.view().epoch());
+        let epoch = self.published.view().epoch();
         let quorum_since = *self.quorum_since.read();
         Ok(PeerIdentity {
             last_log,

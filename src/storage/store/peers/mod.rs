@@ -15,6 +15,7 @@ mod send;
 #[cfg(test)]
 mod tests;
 mod transport;
+mod window;
 
 pub(crate) use admission::{Caller, RequestKind};
 pub(crate) use foreign::{ForeignCaller, ForeignCallers};
@@ -23,3 +24,4 @@ pub(crate) use handler::{HandlerError, PeerHandler};
 pub(crate) use leader_contact::{FormerLeader, LeaderContacts};
 pub(crate) use network::NetworkFactory;
 pub(crate) use transport::{Append, AppendResponse, BoxedStream, Peer, PeerError, PeerIdentity, Transport};
+pub(crate) use window::Window;

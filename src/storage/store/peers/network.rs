@@ -163,6 +163,7 @@ fn to_rpc_error(error: PeerError) -> RpcError {
         PeerError::Unreachable(message) | PeerError::Removed(message) => {
             RPCError::Unreachable(Unreachable::from_string(message))
         }
+        PeerError::TooOld(error) => RPCError::Unreachable(Unreachable::new(&error)),
         PeerError::Broken(message) | PeerError::Corrupt(message) => {
             RPCError::Network(NetworkError::from_string(message))
         }

@@ -1,5 +1,6 @@
 //! The transport interface between members.
 
+use crate::peers::Window;
 use crate::raft::types::{Member, Membership, TypeConfig, Vote};
 use bytes::Bytes;
 use futures::Stream;
@@ -8,6 +9,7 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
+use raftsman_api::release::OutsideWindow;
 use raftsman_proto::v1::{Proposed, ReadIndexResponse, SnapshotChunk, SnapshotFile};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -34,6 +36,9 @@ pub(crate) enum PeerError {
     /// The peer found the data corrupt, although it arrived as sent.
     #[error("{0}")]
     Corrupt(String),
+    /// The peer runs, but its release cannot share a cluster with this one.
+    #[error(transparent)]
+    TooOld(OutsideWindow),
     /// The request failed in another way.
     #[error("{0}")]
     Broken(String),
@@ -49,8 +54,8 @@ pub(crate) struct PeerIdentity {
     pub(crate) members: Option<Arc<Membership>>,
     /// See [`crate::lineage`].
     pub(crate) lineage: u64,
-    /// The epoch of its data; `None` from release 0.1.
-    pub(crate) epoch: Option<u64>,
+    /// The epoch of its data.
+    pub(crate) epoch: u64,
     /// While it has a quorum: when its process first had one, in Unix milliseconds.
     pub(crate) quorum_since: Option<u64>,
     /// The responder is not the member that was asked, but has its address. What it knows is valid, but it must not be
@@ -73,6 +78,9 @@ pub(crate) trait Transport: Send + Sync {
 
     /// Sets the lineage sent with all further requests. Members of another lineage reject them.
     fn set_lineage(&self, _lineage: u64) {}
+
+    /// Lets requests reach the members that run the oldest supported release. Until then, those answer only `identity`.
+    fn set_window(&self, _window: Arc<Window>) {}
 
     /// Notified when a member rejects a Raft RPC, possibly for its lineage.
     fn rejections(&self) -> Option<&Notify> {

@@ -40,7 +40,7 @@ fn identity(peer: Peer) -> Option<PeerIdentity> {
         vote: None,
         members: None,
         lineage: lineage::INITIAL,
-        epoch: None,
+        epoch: 0,
         quorum_since: None,
         is_other_member: false,
     };

@@ -115,6 +115,7 @@ impl RaftStore {
             metrics.clone(),
             lineage,
         );
+        transport.set_window(peer_handler.window.clone());
 
         let (reads, readers) = ReadGate::new();
         let (forwarding, forwards) = Forwarding::new();
@@ -191,6 +192,19 @@ impl RaftStore {
     /// [`ChangeError`].
     pub fn change_members(&self, change: MemberChange) -> BoxFuture<'_, Result<ChangeOutcome, ChangeError>> {
         self.core.change_members(change).boxed()
+    }
+
+    /// Records that another master has reported a cluster level of at least [`raftsman_state::level::OLDEST_PEER`].
+    ///
+    /// A member whose own data is below that level, as with an empty disk, exchanges nothing with masters of the oldest
+    /// supported release until then.
+    pub fn confirm_cluster_level(&self) {
+        self.core.peer_handler.window.confirm();
+    }
+
+    /// Whether `member` may take part with the oldest supported release, and not only with this one.
+    pub fn admits_oldest_release(&self, member: u64) -> bool {
+        self.core.peer_handler.window.admits_oldest_release(member)
     }
 
     /// The latest membership known to this member.

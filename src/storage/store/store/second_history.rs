@@ -108,9 +108,7 @@ async fn observe_caller(core: &Core, caller: &ForeignCaller) -> Option<MasterEnc
         && let Some(member) = caller_as_member(core, caller)
         && let Some(report) = query_member(core, caller.member, member).await
     {
-        // Release 0.1 reports neither its epoch nor its quorum.
-        let lacks_quorum = report.identity.epoch.is_some() && report.identity.quorum_since.is_none();
-        encounter.is_caller_abandoned = lacks_quorum && has_workers(core);
+        encounter.is_caller_abandoned = report.identity.quorum_since.is_none() && has_workers(core);
 
         if lists_own_members(core, &report.identity) {
             encounter.grown = history_state(&[report], caller.lineage);
@@ -168,7 +166,7 @@ fn history_state(reports: &[Report], lineage: u64) -> Option<HistoryState> {
     let newest = memberships.max_by_key(|members| *members.log_id())?;
 
     Some(HistoryState {
-        epoch: identities.clone().filter_map(|identity| identity.epoch).max()?,
+        epoch: identities.clone().map(|identity| identity.epoch).max()?,
         quorum_since: identities.filter_map(|identity| identity.quorum_since).min(),
         awaits_voters: newest.voter_ids().count() == 1 && newest.nodes().count() > 1,
     })

@@ -1,14 +1,14 @@
 //! Tests of mixed-version clusters, as during a rolling upgrade.
 
 use crate::harness::{Cluster, committed, create, key};
-use raftsman_state::level;
+use raftsman_state::level::{self, LEVEL, OLDEST_PEER};
 use raftsman_state::store::{Store, StoreError};
 use raftsman_store::RaftStore;
 use std::time::Duration;
 
 /// Reports each member's level, lets the leader raise the cluster level if all members support it, and returns the
 /// cluster level.
-pub async fn report_levels(cluster: &Cluster, levels: [u32; 3]) -> u32 {
+async fn report_levels(cluster: &Cluster, levels: [u32; 3]) -> u32 {
     for (id, level) in (1..).zip(levels) {
         let view = cluster.store(id).read().await.unwrap();
         if let Some(txn) = level::report(&view, id, level, "0.0.0") {
@@ -119,4 +119,86 @@ async fn old_binary_stops_at_entry_that_raises_level() {
     cluster.run(1).await;
     cluster.ready(1).await;
     assert_eq!(level::cluster_level(&cluster.store(1).read().await.unwrap()), 2);
+}
+
+/// Checks that nothing passes between member 3 and the two others, in either direction.
+async fn assert_third_is_excluded(cluster: &Cluster, name: &str) {
+    let before = cluster.store(3).status().last_log;
+
+    for id in [1, 2] {
+        cluster.ready(id).await;
+    }
+    assert!(committed(&cluster.store(1).propose(create(name, "x")).await.unwrap()));
+
+    // The read retries until its timeout, in which time a member catches up and campaigns many times.
+    assert!(cluster.store(3).read().await.is_err());
+    assert_eq!(cluster.store(3).status().last_log, before);
+    assert_eq!(cluster.store(3).leadership().borrow().leading, None);
+}
+
+/// Stops all members, and starts the first two with the current protocol and the third with the old one.
+async fn restart_with_old_third(cluster: &mut Cluster) {
+    for id in 1..=3 {
+        cluster.crash(id).await;
+    }
+
+    cluster.run_old(3).await;
+    cluster.run(1).await;
+    cluster.run(2).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn below_the_window_only_this_release_takes_part() {
+    let mut cluster = Cluster::start(3, |_| ()).await;
+    assert_eq!(report_levels(&cluster, [OLDEST_PEER - 1; 3]).await, OLDEST_PEER - 1);
+    assert_serves(&cluster, "old").await;
+
+    restart_with_old_third(&mut cluster).await;
+    assert_third_is_excluded(&cluster, "below").await;
+
+    // The level rises without the old member, which stays excluded.
+    let leader = cluster.store(if cluster.store(1).leadership().borrow().leading.is_some() { 1 } else { 2 });
+    for id in [1, 2] {
+        leader.propose(level::report(&leader.view(), id, LEVEL, "").unwrap()).await.unwrap();
+    }
+    let term = leader.leadership().borrow().term;
+    let raise = level::raise(&leader.read().await.unwrap(), &[1, 2], term).unwrap();
+    assert!(committed(&leader.propose(raise).await.unwrap()));
+    assert_third_is_excluded(&cluster, "above").await;
+
+    cluster.upgrade_old().await;
+    cluster.ready(3).await;
+    assert_serves(&cluster, "upgraded").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn old_member_gives_no_quorum_below_the_window() {
+    let mut cluster = Cluster::start(3, |_| ()).await;
+    assert_eq!(report_levels(&cluster, [OLDEST_PEER - 1; 3]).await, OLDEST_PEER - 1);
+    for id in 1..=3 {
+        cluster.crash(id).await;
+    }
+
+    cluster.run_old(3).await;
+    cluster.run(1).await;
+    let (new, old) = (cluster.store(1), cluster.store(3));
+    let (new_read, old_read) = tokio::join!(new.read(), old.read());
+    assert!(new_read.is_err() && old_read.is_err());
+
+    // As for a member that has missed the entry which raised the level.
+    new.confirm_cluster_level();
+    cluster.ready(1).await;
+    cluster.ready(3).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn oldest_release_takes_part_at_its_level() {
+    let mut cluster = Cluster::start(3, |_| ()).await;
+    assert_eq!(report_levels(&cluster, [OLDEST_PEER; 3]).await, OLDEST_PEER);
+    assert_serves(&cluster, "before").await;
+
+    cluster.crash(3).await;
+    cluster.run_old(3).await;
+    cluster.ready(3).await;
+    assert_serves(&cluster, "mixed").await;
 }

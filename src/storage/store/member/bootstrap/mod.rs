@@ -237,6 +237,7 @@ pub(crate) async fn discover(
         for (id, node, response) in join_all(requests).await {
             match &response {
                 Err(PeerError::Removed(reason)) => return (Start::Removed(reason.clone()), lineage::INITIAL),
+                Err(PeerError::TooOld(error)) => errors.push(error.to_string()),
                 Err(error) => errors.push(format!("{}: {error}", node.name)),
                 Ok(identity) if identity.is_other_member => {
                     errors.push(format!("member {id}: another member has its address"));

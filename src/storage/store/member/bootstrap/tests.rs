@@ -8,7 +8,7 @@ fn empty() -> Option<PeerIdentity> {
         vote: None,
         members: None,
         lineage: lineage::INITIAL,
-        epoch: None,
+        epoch: 0,
         quorum_since: None,
         is_other_member: false,
     })
@@ -31,7 +31,7 @@ fn at(index: u64, term: u64, leader: u64, members: &Arc<Membership>) -> Option<P
         vote,
         members: Some(members.clone()),
         lineage: lineage::INITIAL,
-        epoch: None,
+        epoch: 0,
         quorum_since: None,
         is_other_member: false,
     })
@@ -89,9 +89,21 @@ fn may_not_form() -> Result<(), WaitReason> {
 fn founder(saved: Option<(&[u64], u64)>) -> BootstrapInfo {
     let of = |ids: &[u64]| ids.iter().map(|id| (*id, Member::default())).collect();
     let saved = saved.map(|(ids, lineage)| {
-        let master =
-            |id: &u64| crate::peers_file::Master { id: *id, name: String::new(), address: String::new(), voter: true };
-        (SavedPeers { cluster_id: "c".into(), lineage, masters: ids.iter().map(master).collect() }, "FILE".to_owned())
+        let master = |id: &u64| crate::peers_file::SavedMaster {
+            id: *id,
+            name: String::new(),
+            address: String::new(),
+            voter: true,
+        };
+        (
+            SavedPeers {
+                cluster_id: "c".into(),
+                lineage,
+                masters: ids.iter().map(master).collect(),
+                is_within_window: true,
+            },
+            "FILE".to_owned(),
+        )
     });
     BootstrapInfo { configured: of(&[2, 3]), is_founder: true, saved }
 }
@@ -136,7 +148,7 @@ fn peers_file_from_before_restore_is_ignored() {
         vote: None,
         members: None,
         lineage: 8,
-        epoch: None,
+        epoch: 0,
         quorum_since: None,
         is_other_member: false,
     });
@@ -206,7 +218,7 @@ fn a_cluster_being_formed_is_joined_at_once() {
         vote: None,
         members: None,
         lineage: lineage::INITIAL,
-        epoch: None,
+        epoch: 0,
         quorum_since: None,
         is_other_member: false,
     });

@@ -320,7 +320,7 @@ impl Roster {
         if !status.is_responsive {
             return Err(PlanError::Lagging(format!("{name} is not responding to the leader; is it running?")));
         }
-        // The CLI, including released versions, retries only if the message contains "catches up".
+        // The CLI retries only if the message contains "catches up".
         match status.lag {
             Some(lag) if lag <= MAX_PROMOTION_LAG => Ok(()),
             Some(lag) => Err(PlanError::Lagging(format!("{name} catches up: {lag} entries behind"))),

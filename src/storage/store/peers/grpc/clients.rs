@@ -5,7 +5,7 @@ use crate::peers::grpc::connector::{ConnectTimeouts, PeerConnector};
 use crate::peers::grpc::heartbeats::HeartbeatStream;
 use crate::peers::grpc::peer::GrpcPeer;
 use crate::peers::grpc::{CONNECTION_WINDOW_BYTES, MAX_MESSAGE_BYTES, STREAM_WINDOW_BYTES};
-use crate::peers::{Peer, PeerError, Transport};
+use crate::peers::{Peer, PeerError, Transport, Window};
 use crate::raft::config::Timing;
 use crate::raft::types::Member;
 use futures::future::BoxFuture;
@@ -14,8 +14,8 @@ use raftsman_pki::HostCredentials;
 use raftsman_proto::v1::peers_client::PeersClient;
 use std::collections::HashMap;
 use std::fmt::Display;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tonic::metadata::{Ascii, MetadataValue};
@@ -49,6 +49,7 @@ pub(crate) struct PeerClients {
     peers: Mutex<HashMap<u64, (Member, Arc<GrpcPeer>)>>,
     lineage: Arc<AtomicU64>,
     rejections: Arc<Notify>,
+    window: Arc<OnceLock<Arc<Window>>>,
 }
 
 impl PeerClients {
@@ -76,6 +77,7 @@ impl PeerClients {
             peers: Mutex::default(),
             lineage: Arc::default(),
             rejections: Arc::default(),
+            window: Arc::default(),
         })
     }
 
@@ -127,13 +129,17 @@ impl Transport for PeerClients {
         let snapshot = self.client(member, PeerConnector::for_snapshots)?;
         let clients = Clients { control: raft()?, bulk: raft()?, snapshot };
 
-        let cluster = self.cluster.clone();
-        let own = self.member.clone();
-        let lineage = self.lineage.clone();
-        let rejections = self.rejections.clone();
-        let heartbeats = HeartbeatStream::new();
-        let peer =
-            Arc::new(GrpcPeer { cluster, member: own, target: id.into(), lineage, rejections, clients, heartbeats });
+        let peer = Arc::new(GrpcPeer {
+            cluster: self.cluster.clone(),
+            member: self.member.clone(),
+            target: id,
+            name: member.name.clone(),
+            window: self.window.clone(),
+            lineage: self.lineage.clone(),
+            rejections: self.rejections.clone(),
+            clients,
+            heartbeats: HeartbeatStream::new(),
+        });
 
         peers.insert(id, (member.clone(), peer.clone()));
         Ok(peer)
@@ -148,6 +154,10 @@ impl Transport for PeerClients {
 
     fn set_lineage(&self, lineage: u64) {
         self.lineage.store(lineage, Ordering::Release);
+    }
+
+    fn set_window(&self, window: Arc<Window>) {
+        self.window.get_or_init(|| window);
     }
 
     fn rejections(&self) -> Option<&Notify> {

@@ -5,26 +5,20 @@
 //! outstanding request, and is reused only after the response was read. Cancelling a request drops the stream, so a late
 //! response cannot be matched to a later request.
 
-use crate::rt::Instant;
 use futures::{Stream, StreamExt};
 use parking_lot::Mutex;
 use raftsman_proto::v1::RaftMessage;
-use std::time::Duration;
 use tokio::sync::mpsc;
 use tonic::Status;
-
-/// Delay before trying a stream again with a member whose older release lacks it. The member may be upgraded at any time.
-const UNSUPPORTED_RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// The reusable stream to one member; `R` is its response half.
 pub(super) struct HeartbeatStream<R> {
     idle: Mutex<Option<(mpsc::Sender<RaftMessage>, R)>>,
-    unsupported_until: Mutex<Option<Instant>>,
 }
 
 impl<R: Stream<Item = Result<RaftMessage, Status>> + Unpin> HeartbeatStream<R> {
     pub(super) fn new() -> Self {
-        Self { idle: Mutex::new(None), unsupported_until: Mutex::new(None) }
+        Self { idle: Mutex::new(None) }
     }
 
     /// Sends a request on the idle stream. Returns `None` if there is no idle stream or the request fails, for example
@@ -47,15 +41,6 @@ impl<R: Stream<Item = Result<RaftMessage, Status>> + Unpin> HeartbeatStream<R> {
         };
         *self.idle.lock() = Some((requests, responses));
         Ok(response)
-    }
-
-    /// `false` for [`UNSUPPORTED_RETRY_DELAY`] after the member reported that it does not implement the stream.
-    pub(super) fn is_supported(&self, now: Instant) -> bool {
-        self.unsupported_until.lock().is_none_or(|until| now >= until)
-    }
-
-    pub(super) fn record_unsupported(&self, now: Instant) {
-        *self.unsupported_until.lock() = Some(now + UNSUPPORTED_RETRY_DELAY);
     }
 }
 
@@ -108,15 +93,5 @@ mod tests {
         respond.try_send(Err(Status::unavailable("stopping"))).unwrap();
         assert_eq!(stream.reuse(message("request")).now_or_never(), Some(None));
         assert!(respond.is_closed());
-    }
-
-    #[test]
-    fn unsupported_stream_is_retried_after_a_delay() {
-        let stream = Fake::new();
-        let now = Instant::now();
-        assert!(stream.is_supported(now));
-        stream.record_unsupported(now);
-        assert!(!stream.is_supported(now + UNSUPPORTED_RETRY_DELAY / 2));
-        assert!(stream.is_supported(now + UNSUPPORTED_RETRY_DELAY));
     }
 }

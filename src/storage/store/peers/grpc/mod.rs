@@ -18,19 +18,23 @@ use crate::config::ConfigError;
 use tonic::metadata::{Ascii, MetadataValue};
 
 /// Metadata key that carries the cluster's id in every request.
-const CLUSTER_KEY: &str = "raftsman-cluster";
+const CLUSTER_KEY: &str = "raftsman-cluster-v2";
+
+/// The key for the cluster's id in the oldest supported release, which rejects a request without it. Releases before that
+/// one use it too, so it is sent and accepted only within the [window](crate::peers::Window), and for `Identity`.
+const OLDEST_RELEASE_CLUSTER_KEY: &str = "raftsman-cluster";
 
 /// Metadata key that carries the sender's member id, in every request and in the response to `Identity`.
 const MEMBER_KEY: &str = "raftsman-member";
 
-/// In the response to `Identity`: the epoch of the responder's data.
+/// In the response to `Identity`: the epoch of the responder's data. Every supported release sends it.
 const EPOCH_KEY: &str = "raftsman-epoch";
 
 /// In the response to `Identity`, while the responder has a quorum.
 const QUORUM_SINCE_KEY: &str = "raftsman-quorum-since";
 
 /// Metadata key that carries the id of the member that a request is for. That member's replacement may have the same
-/// name and address. `Identity`, `Propose` and `ReadIndex` do not check it, and older releases neither send nor check it.
+/// name and address. `Identity`, `Propose` and `ReadIndex` do not check it.
 const TARGET_KEY: &str = "raftsman-target";
 
 /// Metadata key that carries the lineage of the caller's data in every request; see [`crate::lineage`].

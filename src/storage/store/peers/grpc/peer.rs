@@ -3,14 +3,15 @@
 use crate::codec::{decode, encode_bytes};
 use crate::peers::grpc::clients::{Client, Clients};
 use crate::peers::grpc::heartbeats::HeartbeatStream;
-use crate::peers::{Append, AppendResponse, BoxedStream, Peer, PeerError, PeerIdentity};
+use crate::peers::{Append, AppendResponse, BoxedStream, Peer, PeerError, PeerIdentity, Window};
 use crate::raft::types::TypeConfig;
-use crate::rt::{self, Instant};
+use crate::rt;
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use openraft::raft::{
     AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
+use raftsman_api::release::OutsideWindow;
 use raftsman_proto::v1::{
     DrainRequest, IdentityRequest, ProposeRequest, Proposed, RaftMessage, ReadIndexRequest, ReadIndexResponse,
     SnapshotChunk, SnapshotFile, SnapshotFiles,
@@ -20,8 +21,8 @@ use serde::de::DeserializeOwned;
 use std::future::{Future, ready};
 use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc};
@@ -34,7 +35,10 @@ pub(crate) struct GrpcPeer {
     /// This member's own id.
     pub(crate) member: MetadataValue<Ascii>,
     /// The id of the member that this client calls.
-    pub(crate) target: MetadataValue<Ascii>,
+    pub(crate) target: u64,
+    /// That member's name.
+    pub(crate) name: String,
+    pub(crate) window: Arc<OnceLock<Arc<Window>>>,
     pub(crate) lineage: Arc<AtomicU64>,
     pub(crate) rejections: Arc<Notify>,
     pub(crate) clients: Clients,
@@ -47,8 +51,12 @@ impl GrpcPeer {
         let mut request = Request::new(message);
         request.metadata_mut().insert(super::CLUSTER_KEY, self.cluster.clone());
         request.metadata_mut().insert(super::MEMBER_KEY, self.member.clone());
-        request.metadata_mut().insert(super::TARGET_KEY, self.target.clone());
+        request.metadata_mut().insert(super::TARGET_KEY, self.target.into());
         request.metadata_mut().insert(super::LINEAGE_KEY, self.lineage.load(Ordering::Acquire).into());
+
+        if self.window.get().is_some_and(|window| window.admits_oldest_release(self.target)) {
+            request.metadata_mut().insert(super::OLDEST_RELEASE_CLUSTER_KEY, self.cluster.clone());
+        }
         request
     }
 
@@ -83,22 +91,12 @@ impl GrpcPeer {
             return Ok(response);
         }
 
-        if self.heartbeats.is_supported(Instant::now()) {
-            let (requests, outgoing) = mpsc::channel(1);
-            // Queued before the call, which saves a round trip. A new channel has capacity.
-            let _ = requests.try_send(request.clone());
+        let (requests, outgoing) = mpsc::channel(1);
+        // Queued before the call, which saves a round trip. A new channel has capacity.
+        let _ = requests.try_send(request);
 
-            let opened = self.control().heartbeats(self.request(ReceiverStream::new(outgoing))).await;
-            match opened {
-                Ok(responses) => return self.heartbeats.receive(requests, responses.into_inner()).await,
-                Err(status) if status.code() == Code::Unimplemented => {
-                    self.heartbeats.record_unsupported(Instant::now())
-                }
-                Err(status) => return Err(status),
-            }
-        }
-
-        Ok(self.control().append_once(self.request(request)).await?.into_inner())
+        let responses = self.control().heartbeats(self.request(ReceiverStream::new(outgoing))).await?;
+        self.heartbeats.receive(requests, responses.into_inner()).await
     }
 }
 
@@ -228,21 +226,28 @@ impl Peer for GrpcPeer {
     }
 
     async fn identity(&self, member: u64, timeout: Duration) -> Result<PeerIdentity, PeerError> {
-        let request = self.timed_request(IdentityRequest { member }, timeout);
+        // The request changes nothing, and a restore or recovery must find running masters of any release.
+        let mut request = self.timed_request(IdentityRequest { member }, timeout);
+        request.metadata_mut().insert(super::OLDEST_RELEASE_CLUSTER_KEY, self.cluster.clone());
+
         let call = async { self.control().identity(request).await.map(Response::new) };
         let (metadata, response, _) = with_timeout(timeout, call).await?.into_parts();
-        // Older releases do not name the responder.
-        let is_other_member = metadata.get(super::MEMBER_KEY).is_some_and(|responder| responder != self.target);
+
+        let number = |key: &str| metadata.get(key).and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
+        let Some(epoch) = number(super::EPOCH_KEY) else {
+            return Err(PeerError::TooOld(OutsideWindow::HostTooOld { host: self.name.clone() }));
+        };
+
+        let is_other_member = number(super::MEMBER_KEY) != Some(self.target);
         let vote = if response.vote.is_empty() { None } else { Some(decode(&response.vote).map_err(codec_error)?) };
         let members = &response.members;
         let members = if members.is_empty() { None } else { Some(Arc::new(decode(members).map_err(codec_error)?)) };
-        let number = |key: &str| metadata.get(key).and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
 
         Ok(PeerIdentity {
             last_log: response.last_log,
             vote,
             members,
-            epoch: number(super::EPOCH_KEY),
+            epoch,
             quorum_since: number(super::QUORUM_SINCE_KEY),
             lineage: response.lineage,
             is_other_member,

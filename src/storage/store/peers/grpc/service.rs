@@ -3,10 +3,12 @@
 use crate::codec::{decode, encode_bytes};
 use crate::peers::grpc::identity::caller;
 use crate::peers::grpc::{
-    CLUSTER_KEY, CORRUPT_KEY, LINEAGE_KEY, MASTERS, MAX_MESSAGE_BYTES, MEMBER_KEY, REMOVED_KEY, TARGET_KEY,
+    CLUSTER_KEY, CORRUPT_KEY, LINEAGE_KEY, MASTERS, MAX_MESSAGE_BYTES, MEMBER_KEY, OLDEST_RELEASE_CLUSTER_KEY,
+    REMOVED_KEY, TARGET_KEY,
 };
 use crate::peers::{Append, Caller, HandlerError, PeerHandler, RequestKind};
 use futures::{Stream, StreamExt};
+use raftsman_api::release::{OLDEST_LEVEL, OLDEST_RELEASE};
 use raftsman_proto::v1::peers_server::{Peers, PeersServer};
 use raftsman_proto::v1::{
     DrainRequest, DrainResponse, IdentityRequest, IdentityResponse, ProposeRequest, ProposeResponse, RaftMessage,
@@ -51,8 +53,8 @@ impl PeersService {
     /// as that of the member it addressed.
     #[allow(clippy::result_large_err)]
     fn raft_caller<T>(&self, request: &Request<T>) -> Result<(Caller, Option<u64>), Status> {
-        let caller = self.caller(request)?;
-        if request.metadata().get(TARGET_KEY).is_some_and(|target| target != self.member) {
+        let caller = self.supported_caller(request)?;
+        if request.metadata().get(TARGET_KEY) != Some(&self.member) {
             return Err(Status::failed_precondition("another member has this address"));
         }
 
@@ -64,21 +66,36 @@ impl PeersService {
         Ok((caller, lineage))
     }
 
+    /// Admits a request that only the leader serves.
     #[allow(clippy::result_large_err)]
-    fn admit<T>(&self, request: Request<T>, kind: RequestKind) -> Result<T, Status> {
-        let caller = self.caller(&request)?;
-        self.handler.admit(&caller, kind).map_err(to_status)?;
-        if kind == RequestKind::LeaderOnly {
-            self.handler.check_lineage(lineage_of(&request)).map_err(to_status)?;
-        }
+    fn admit_to_leader<T>(&self, request: Request<T>) -> Result<T, Status> {
+        let caller = self.supported_caller(&request)?;
+        self.handler.admit(&caller, RequestKind::LeaderOnly).map_err(to_status)?;
+        self.handler.check_lineage(lineage_of(&request)).map_err(to_status)?;
         Ok(request.into_inner())
+    }
+
+    /// Returns the caller, if it is a master of this cluster and within the [window](crate::peers::Window).
+    #[allow(clippy::result_large_err)]
+    fn supported_caller<T>(&self, request: &Request<T>) -> Result<Caller, Status> {
+        let caller = self.caller(request)?;
+        if request.metadata().contains_key(CLUSTER_KEY) || self.handler.window.admits_oldest_release(caller.member) {
+            return Ok(caller);
+        }
+
+        Err(Status::unavailable(format!(
+            "this master runs a newer release, which shares a cluster only with {OLDEST_RELEASE} at level {OLDEST_LEVEL}; its \
+             log says what to do"
+        )))
     }
 
     /// Returns the caller, if it is a master of this cluster.
     #[allow(clippy::result_large_err)]
     fn caller<T>(&self, request: &Request<T>) -> Result<Caller, Status> {
         let caller = caller(request, MASTERS)?;
-        match request.metadata().get(CLUSTER_KEY) {
+        let metadata = request.metadata();
+
+        match metadata.get(CLUSTER_KEY).or_else(|| metadata.get(OLDEST_RELEASE_CLUSTER_KEY)) {
             Some(cluster_id) if cluster_id == self.cluster => Ok(caller),
             _ => Err(Status::failed_precondition("this is a member of another cluster")),
         }
@@ -171,11 +188,6 @@ impl Peers for PeersService {
         Ok(Response::new(Box::pin(responses.map(encode_message))))
     }
 
-    async fn append_once(&self, request: Request<RaftMessage>) -> RpcResult<RaftMessage> {
-        let append = self.decode_request(request)?;
-        reply(self.handler.append_once(append).await)
-    }
-
     async fn heartbeats(&self, request: Request<Streaming<RaftMessage>>) -> RpcResult<Self::HeartbeatsStream> {
         let (caller, lineage) = self.raft_caller(&request)?;
         let session =
@@ -194,7 +206,7 @@ impl Peers for PeersService {
     }
 
     async fn identity(&self, request: Request<IdentityRequest>) -> RpcResult<IdentityResponse> {
-        self.admit(request, RequestKind::Raft)?;
+        self.handler.admit(&self.caller(&request)?, RequestKind::Raft).map_err(to_status)?;
         let identity = self.handler.identity().map_err(to_status)?;
 
         let vote = identity.vote.map_or_else(|| Ok(bytes::Bytes::new()), |vote| encode_bytes(&vote));
@@ -205,9 +217,7 @@ impl Peers for PeersService {
         let mut response =
             Response::new(IdentityResponse { last_log: identity.last_log, vote, members, lineage: identity.lineage });
         response.metadata_mut().insert(MEMBER_KEY, self.member.clone());
-        if let Some(epoch) = identity.epoch {
-            response.metadata_mut().insert(super::EPOCH_KEY, epoch.into());
-        }
+        response.metadata_mut().insert(super::EPOCH_KEY, identity.epoch.into());
         if let Some(since) = identity.quorum_since {
             response.metadata_mut().insert(super::QUORUM_SINCE_KEY, since.into());
         }
@@ -237,7 +247,7 @@ impl Peers for PeersService {
     }
 
     async fn propose(&self, request: Request<ProposeRequest>) -> RpcResult<ProposeResponse> {
-        let txns = self.admit(request, RequestKind::LeaderOnly)?.txns;
+        let txns = self.admit_to_leader(request)?.txns;
         let proposed = self.handler.propose(txns).await.map_err(to_status)?;
         Ok(Response::new(ProposeResponse { proposed }))
     }
@@ -249,7 +259,7 @@ impl Peers for PeersService {
     }
 
     async fn read_index(&self, request: Request<ReadIndexRequest>) -> RpcResult<ReadIndexResponse> {
-        self.admit(request, RequestKind::LeaderOnly)?;
+        self.admit_to_leader(request)?;
         self.handler.read_index().await.map(Response::new).map_err(to_status)
     }
 }

@@ -8,8 +8,11 @@ use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
+use tonic::Request;
+use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Certificate, Identity, Server, ServerTlsConfig};
 
 /// Returns a loopback address unique to this process, so that no other process takes a port that was found free.
@@ -43,6 +46,8 @@ pub struct Cluster {
     pub settings: fn(&mut StoreConfig),
     /// How many members are listed in the configuration of a starting member.
     pub configured_members: usize,
+    /// The member that speaks the protocol of release 0.2.0 and before; 0 if none does.
+    old_member: Arc<AtomicU64>,
     // Declared last, so that it is removed after the members have stopped.
     _directory: tempfile::TempDir,
 }
@@ -67,8 +72,17 @@ impl Cluster {
 
         let root = directory.path().to_owned();
         let running = (0..size).map(|_| None).collect();
-        let mut cluster =
-            Self { _directory: directory, root, addresses, ca, tls, running, settings, configured_members: usize::MAX };
+        let mut cluster = Self {
+            _directory: directory,
+            root,
+            addresses,
+            ca,
+            tls,
+            running,
+            settings,
+            configured_members: usize::MAX,
+            old_member: Arc::default(),
+        };
 
         for id in 1..=size {
             cluster.run(id).await;
@@ -109,8 +123,24 @@ impl Cluster {
     pub async fn run(&mut self, id: u64) {
         let config = self.config(id);
         let store = RaftStore::open(config).await.unwrap();
-        let server = serve(&store, self.addresses[id as usize - 1].address, &self.tls[id as usize - 1]);
+        let server =
+            serve(&store, self.addresses[id as usize - 1].address, &self.tls[id as usize - 1], self.old_member.clone());
         self.running[id as usize - 1] = Some(RunningMember { store, server: Some(server) });
+    }
+
+    /// Starts a member that sends and accepts requests as release 0.2.0 and those before it do.
+    pub async fn run_old(&mut self, id: u64) {
+        self.old_member.store(id, Ordering::Release);
+        self.run(id).await;
+        self.store(id).confirm_cluster_level();
+    }
+
+    /// Restarts the member from [`Self::run_old`] with the current protocol.
+    pub async fn upgrade_old(&mut self) {
+        let id = self.old_member.load(Ordering::Acquire);
+        self.crash(id).await;
+        self.old_member.store(0, Ordering::Release);
+        self.run(id).await;
     }
 
     pub fn store(&self, id: u64) -> Arc<RaftStore> {
@@ -245,9 +275,22 @@ impl Cluster {
     }
 }
 
-fn serve(store: &RaftStore, address: SocketAddr, tls: &Pems) -> Runtime {
+/// Removes what an old member would neither send nor read.
+fn as_old_member_sees(mut request: Request<()>, old_member: u64) -> Request<()> {
+    let old_member = old_member.to_string();
+    let is_old = |key: &str| request.metadata().get(key).is_some_and(|member| *member == *old_member);
+
+    if is_old("raftsman-member") || is_old("raftsman-target") {
+        request.metadata_mut().remove("raftsman-cluster-v2");
+    }
+    request
+}
+
+fn serve(store: &RaftStore, address: SocketAddr, tls: &Pems, old_member: Arc<AtomicU64>) -> Runtime {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-    let service = store.peers_service();
+    let service = InterceptedService::new(store.peers_service(), move |request| {
+        Ok(as_old_member_sees(request, old_member.load(Ordering::Acquire)))
+    });
     let settings = ServerTlsConfig::new()
         .identity(Identity::from_pem(&tls.certificate, &tls.key))
         .client_ca_root(Certificate::from_pem(&tls.ca));
