@@ -13,7 +13,7 @@ const MIN_BACKUP_INTERVAL: Duration = Duration::from_secs(60);
 
 const MAX_KEPT_BACKUPS: usize = 10_000;
 
-/// `backup`. Unset fields are not serialized, because older binaries reject those that they do not know.
+/// `backup`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct BackupConfig {

@@ -13,7 +13,7 @@ pub struct JoinRequest {
     pub name: String,
     /// The host's address. All other hosts must be able to reach it.
     pub address: IpAddr,
-    /// The host's address in the other IP family. Masters that predate this field reject it.
+    /// The host's address in the other IP family.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub second_address: Option<IpAddr>,
     pub role: Role,
@@ -45,9 +45,8 @@ with_cluster_settings! {
         pub cluster_id: String,
         /// The host's certificate, PEM.
         pub certificate: String,
-        /// All CAs that the cluster trusts, PEM. Older masters do not send them.
-        #[serde(default)]
-        pub trusted_cas: Option<String>,
+        /// All CAs that the cluster trusts, PEM.
+        pub trusted_cas: String,
         /// All masters, the host included if it is one.
         pub masters: Vec<MasterAddress>,
         /// The control plane's virtual address.
@@ -59,12 +58,17 @@ with_cluster_settings! {
 
 impl JoinResponse {
     /// Copies the cluster-wide settings from a host's configuration.
-    pub fn from_config(config: &HostConfig, certificate: String, masters: Vec<MasterAddress>) -> Self {
+    pub fn from_config(
+        config: &HostConfig,
+        certificate: String,
+        trusted_cas: String,
+        masters: Vec<MasterAddress>,
+    ) -> Self {
         Self {
             cluster: config.cluster.clone(),
             cluster_id: config.cluster_id.clone(),
             certificate,
-            trusted_cas: None,
+            trusted_cas,
             masters,
             vip: config.vip,
             ports: config.ports,

@@ -56,8 +56,8 @@ pub struct KubeletConfig {
     /// Resources reserved for raftsman itself.
     #[serde(skip_serializing_if = "StringMap::is_empty")]
     pub kube_reserved: StringMap,
-    /// Hard eviction thresholds: a quantity or a percentage per signal. None apply if unset, as in configurations that
-    /// predate this field; new hosts get [`Self::for_new_host`].
+    /// Hard eviction thresholds: a quantity or a percentage per signal. None apply if unset;
+    /// new hosts get [`Self::for_new_host`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub eviction_hard: Option<StringMap>,
     /// Soft eviction thresholds, which apply after a grace period.
@@ -107,8 +107,8 @@ pub struct KubeletConfig {
     /// Maximum number of pods on the node. Defaults to 110.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_pods: Option<u32>,
-    /// Sysctls that pods may set besides the safe ones: names, or prefixes that end in `*`. When absent, as in configurations
-    /// that are older than this field, every namespaced one is allowed; [`Self::for_new_host`] allows none.
+    /// Sysctls that pods may set besides the safe ones: names, or prefixes that end in `*`. When absent,
+    /// every namespaced one is allowed; [`Self::for_new_host`] allows none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub allowed_unsafe_sysctls: Option<Vec<String>>,
     /// Whether the node serves `pods/fault`. Defaults to false, except in local clusters.

@@ -13,7 +13,7 @@ const MIN_SIZE: u64 = 16 << 20;
 const MIN_COPY_RATE: u64 = 1 << 20;
 const DEFAULT_COPY_RATE: u64 = 32 << 20;
 
-/// `logs`. Unset fields are not serialized, because older binaries reject those that they do not know.
+/// `logs`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct LogsConfig {

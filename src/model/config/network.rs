@@ -118,8 +118,7 @@ impl NetworkConfig {
         self.dns_ip.or_else(|| self.service_address(10))
     }
 
-    /// Drops settings that a host with these roles does not need: older binaries reject unknown settings, and nodes are
-    /// upgraded last.
+    /// Drops settings that a host with these roles does not need, so that changing them restarts no node.
     #[must_use]
     pub fn for_roles(&self, roles: &[Role]) -> Self {
         let mut config = self.clone();

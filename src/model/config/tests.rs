@@ -54,7 +54,7 @@ fn encrypts_secrets_by_default() {
         |encryption: &str| serde_yaml::from_str::<HostConfig>(&format!("{MINIMAL_CONFIG}\nencryption: {encryption}\n"));
     let config: HostConfig = serde_yaml::from_str(MINIMAL_CONFIG).unwrap();
     assert_eq!(config.encryption.group_resources().collect::<Vec<_>>(), [("", "secrets")]);
-    assert!(!serde_yaml::to_string(&config).unwrap().contains("encryption"), "older versions must be able to parse it");
+    assert!(!serde_yaml::to_string(&config).unwrap().contains("encryption"), "the default is not written");
     let config = with("{ resources: [secrets, widgets.example.com], keyFile: /media/stick/disk.key }").unwrap();
     assert_eq!(config.validate(), Vec::<String>::new());
     assert_eq!(config.encryption.group_resources().last(), Some(("example.com", "widgets")));

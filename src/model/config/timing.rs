@@ -41,7 +41,6 @@ pub struct Timing {
     pub rebalance_after_failover: bool,
 }
 
-/// Release 0.1.0 rejects fields that it does not know, so their defaults are not written.
 fn is_true(value: &bool) -> bool {
     *value
 }

@@ -93,7 +93,6 @@ mod tests {
         assert!(!saved.contains("first") && !saved.contains("second"));
     }
 
-    /// Older binaries take the first line of the file as an ordinary passphrase.
     #[test]
     fn random_key_opens_a_backup_as_an_ordinary_passphrase() {
         let mut keyring = Keyring::default();

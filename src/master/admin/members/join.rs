@@ -80,7 +80,7 @@ impl JoinHandler {
 
         // The name now belongs to this host, so revoke the certificates of any earlier host with that name.
         let cutoff = revocations::revoke(&*self.member_status.store, request.role, &request.name, &key).await?;
-        let trusted_cas = Some(ca.certificate().to_owned());
+        let trusted_cas = ca.certificate().to_owned();
         let certificate = ca
             .issuing_after(cutoff)
             .sign_host(&request.request, &profile)
@@ -92,8 +92,8 @@ impl JoinHandler {
         }
 
         tracing::info!(name = request.name, address = %request.address, role = ?request.role, member, "host is joining");
-        let joined = JoinResponse::from_config(&self.config, certificate, masters);
-        Ok(JoinResponse { network: joined.network.for_roles(&[request.role]), trusted_cas, ..joined })
+        let joined = JoinResponse::from_config(&self.config, certificate, trusted_cas, masters);
+        Ok(JoinResponse { network: joined.network.for_roles(&[request.role]), ..joined })
     }
 
     /// Validates the request without reading cluster state, and returns the hash of the host's key.

@@ -45,7 +45,7 @@ hosts:
     assert_eq!(cluster.master_servers().into_iter().map(|(name, _)| name).collect::<Vec<_>>(), ["b", "a"]);
     let config = |index: usize| serde_yaml::to_string(&cluster.host_config(&cluster.hosts[index], "c-1")).unwrap();
     assert!(config(0).contains("tiebreaker: true"));
-    assert!(!config(1).contains("tiebreaker"), "older binaries reject the field");
+    assert!(!config(1).contains("tiebreaker"), "the default is not written");
 
     cluster.hosts[1].roles = vec![Role::Node];
     cluster.hosts[1].tiebreaker = true;

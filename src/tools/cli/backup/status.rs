@@ -54,7 +54,7 @@ mod tests {
             ] },
             { "name": "m2", "backups": [{ "destination": "local", "ageSeconds": null }] },
             { "name": "m3", "backups": [] },
-            { "name": "older" },
+            { "name": "unreachable" },
         ]))
         .unwrap();
 

@@ -6,7 +6,7 @@ pub use status::Summary;
 
 use crate::members::{CommonFlags, parse_ttl};
 use crate::placement;
-use anyhow::{Context as _, anyhow, bail, ensure};
+use anyhow::{Context as _, bail, ensure};
 use clap::{Args, Subcommand};
 use http::Method;
 use jiff::SignedDuration;
@@ -228,14 +228,7 @@ pub async fn federate(clusters: &[Participant]) -> anyhow::Result<()> {
 }
 
 async fn call(cluster: &Cluster, method: Method, route: &str, body: &Value) -> anyhow::Result<Value> {
-    match cluster.write(method, &format!("{PATH}/{route}"), "application/json", body).await {
-        Err(error) if error.is_missing_route() => Err(too_old()),
-        result => Ok(result?),
-    }
-}
-
-fn too_old() -> anyhow::Error {
-    anyhow!("this master's version has no federation; upgrade all masters first")
+    Ok(cluster.write(method, &format!("{PATH}/{route}"), "application/json", body).await?)
 }
 
 fn read_token() -> anyhow::Result<String> {

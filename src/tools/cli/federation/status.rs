@@ -48,10 +48,7 @@ impl Summary {
     }
 
     async fn read(api: &Cluster) -> anyhow::Result<Self> {
-        let status: FederationStatus = match api.read(PATH).await {
-            Err(error) if error.code() == Some(404) => return Err(super::too_old()),
-            response => serde_json::from_value(response?)?,
-        };
+        let status: FederationStatus = serde_json::from_value(api.read(PATH).await?)?;
         let mut policies = Value::Null;
         if status.is_hub {
             policies = api.read(&format!("/apis/{GROUP}/{VERSION}/placementpolicies")).await.unwrap_or_default();

@@ -5,9 +5,11 @@ use crate::join::token::JoinToken;
 use anyhow::{Context, bail};
 use clap::Args;
 use http::Method;
+use raftsman_api::release::{self, OutsideWindow};
 use raftsman_config::{CaResponse, HostConfig, JoinRequest, JoinResponse, Pki, Role};
 use raftsman_pki::{HostKey, pin, write_private, write_public};
 use raftsman_util::error::error_chain;
+use serde::Deserialize;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, UdpSocket};
@@ -76,9 +78,12 @@ pub async fn prepare(options: &JoinOptions, server: &str, config: Option<&Path>)
         None => local_address_for(server)?,
     };
 
+    let ca_pem = fetch_ca(server, &token).await?;
+    let client = MasterClient::with_ca(server, &ca_pem)?;
+    check_release(&client, server).await?;
+
     let pki = options.data_dir.join("pki");
     let key = host_key(&pki, &name)?;
-    let ca_pem = fetch_ca(server, &token).await?;
 
     let request = JoinRequest {
         name: name.clone(),
@@ -89,10 +94,11 @@ pub async fn prepare(options: &JoinOptions, server: &str, config: Option<&Path>)
         request: key.request.clone(),
         time: jiff::Timestamp::now().as_second(),
     };
-    let joined = join(&MasterClient::with_ca(server, &ca_pem)?, &token, &request).await?;
+    let joined: JoinResponse =
+        with_retries(|| client.request_json(Method::POST, "/raftsman/v1/join", Some(&token.bearer), &request)).await?;
 
     // The pinned CA has authenticated the response.
-    write_public(&pki.join("ca.crt"), joined.trusted_cas.as_ref().unwrap_or(&ca_pem))?;
+    write_public(&pki.join("ca.crt"), &joined.trusted_cas)?;
     write_public(&pki.join("host.crt"), &joined.certificate)?;
 
     let text = serde_yaml::to_string(&host_config(options, &name, address, pki, joined))
@@ -144,24 +150,19 @@ async fn fetch_ca(server: &str, token: &JoinToken) -> anyhow::Result<String> {
     Ok(response.certificate)
 }
 
-async fn join(client: &MasterClient, token: &JoinToken, request: &JoinRequest) -> anyhow::Result<JoinResponse> {
-    const PATH: &str = "/raftsman/v1/join";
-    match with_retries(|| client.request_json(Method::POST, PATH, Some(&token.bearer), request)).await {
-        Err(error) if error.downcast_ref().is_some_and(is_second_address_unsupported) => {
-            eprintln!(
-                "warning: the master runs an older version; this host's certificate will not name its second address"
-            );
-            let request = JoinRequest { second_address: None, ..request.clone() };
-            with_retries(|| client.request_json(Method::POST, PATH, Some(&token.bearer), &request)).await
-        }
-        joined => joined,
+/// Refuses a master that is too old. It would add this host as a member, and use up the token.
+async fn check_release(client: &MasterClient, server: &str) -> anyhow::Result<()> {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Version {
+        git_version: String,
     }
-}
 
-/// Whether the master predates `secondAddress`. Matches the message, because such a master sends only its JSON decoder's
-/// error text.
-fn is_second_address_unsupported(error: &JoinError) -> bool {
-    matches!(error, JoinError::Rejected(message) if message.contains("unknown field `secondAddress`"))
+    let version: Version = with_retries(|| client.request_json(Method::GET, "/version", None, &())).await?;
+    if release::is_too_old(&version.git_version) {
+        bail!(OutsideWindow::HostTooOld { host: format!("the master at {server}") });
+    }
+    Ok(())
 }
 
 /// Retries transient errors until [`JOIN_TIMEOUT`].

@@ -32,7 +32,7 @@ fn options(dir: &std::path::Path, token: &str) -> JoinOptions {
 
 fn joined() -> JoinResponse {
     JoinResponse {
-        trusted_cas: None,
+        trusted_cas: "CA".into(),
         tenants_by_default: false,
         store_quota: None,
         logs: None,
@@ -52,6 +52,31 @@ fn joined() -> JoinResponse {
     }
 }
 
+fn version(git_version: &str) -> FakeResponse {
+    FakeResponse::Json(200, serde_json::json!({ "gitVersion": git_version }).to_string())
+}
+
+#[tokio::test]
+async fn a_master_that_is_too_old_gets_no_token_and_nothing_is_written() {
+    let fake = FakeCluster::new();
+    let ca_pem = fake.ca_pem();
+    let server = fake
+        .server(move |line| match line {
+            "GET /raftsman/v1/ca" => FakeResponse::Json(200, serde_json::json!({ "certificate": ca_pem }).to_string()),
+            _ => version("v1.36.0+raftsman.0.1.0"),
+        })
+        .await;
+
+    let dir = tempfile::tempdir().unwrap();
+    let address = server.address.to_string();
+    let options = options(dir.path(), &format!("abc123.s3cret.{}", fake.pin()));
+
+    let error = prepare(&options, &address, None).await.unwrap_err().to_string();
+    assert!(error.starts_with(&format!("the master at {address} runs a release older than")), "{error}");
+    assert_eq!(*server.requests.lock().unwrap(), ["GET /raftsman/v1/ca", "GET /version"]);
+    assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
+}
+
 #[tokio::test]
 async fn a_host_joins_once_with_its_own_key() {
     let fake = FakeCluster::new();
@@ -61,6 +86,7 @@ async fn a_host_joins_once_with_its_own_key() {
     let server = fake
         .server(move |line| match line {
             "GET /raftsman/v1/ca" => FakeResponse::Json(200, serde_json::json!({ "certificate": ca_pem }).to_string()),
+            "GET /version" => version(raftsman_api::version::GIT_VERSION),
             "POST /raftsman/v1/join" => FakeResponse::Json(200, response.clone()),
             _ => FakeResponse::Disconnect,
         })
@@ -105,6 +131,7 @@ async fn rejection_is_one_line_and_leaves_only_the_key() {
     let server = fake
         .server(move |line| match line {
             "GET /raftsman/v1/ca" => FakeResponse::Json(200, serde_json::json!({ "certificate": ca_pem }).to_string()),
+            "GET /version" => version(raftsman_api::version::GIT_VERSION),
             _ => FakeResponse::Json(
                 401,
                 r#"{"kind":"Status","code":401,"message":"the token was used already, by m9"}"#.into(),

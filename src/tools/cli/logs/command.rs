@@ -3,7 +3,7 @@
 //! Mirrors Kubernetes' `staging/src/k8s.io/kubectl/pkg/cmd/logs/logs.go`.
 
 use crate::logs::follow::Follower;
-use crate::logs::retained::{self, OldHosts, Outcome};
+use crate::logs::retained::{self, HostsWithoutLogs, Outcome};
 use crate::logs::{LogsOptions, preflight, search, workload};
 use crate::pods::{choose_container, list_by_selector, resolve_pods};
 use anyhow::{bail, ensure};
@@ -50,7 +50,7 @@ async fn read_existing_pods(cluster: &Cluster, options: &LogsOptions) -> anyhow:
 
     let Some(pod) = options.pod_name().filter(|name| !name.is_empty()) else { return Err(error) };
     let query = Query { follow: false, ..options.query(cluster.namespace())? };
-    match retained::search(cluster, options, query, OldHosts::Skip, &mut std::io::stdout()).await {
+    match retained::search(cluster, options, query, HostsWithoutLogs::Skip, &mut std::io::stdout()).await {
         Err(failure) if status_code(&failure) != Some(400) => Err(failure),
         Ok(Outcome::Searched { has_lines: true, code }) => {
             eprintln!("This is the retained log: pod {pod} was deleted, or its node is unreachable.");
@@ -70,8 +70,8 @@ async fn search_retained_logs(cluster: &Cluster, options: &LogsOptions) -> anyho
     // Without a search flag, a name succeeds whenever its pod can be read, whatever happens to other hosts.
     let reads_by_name = can_fall_back && !options.is_search();
 
-    let old_hosts = if can_fall_back { OldHosts::GiveUp } else { OldHosts::Skip };
-    let outcome = match retained::search(cluster, options, query, old_hosts, &mut std::io::stdout()).await {
+    let without_logs = if can_fall_back { HostsWithoutLogs::GiveUp } else { HostsWithoutLogs::Skip };
+    let outcome = match retained::search(cluster, options, query, without_logs, &mut std::io::stdout()).await {
         // The master is busy, or the name is unknown and gets kubectl's error.
         Err(error) if reads_by_name && matches!(status_code(&error), Some(400 | 429)) => Outcome::Unsupported,
         outcome => outcome?,
@@ -94,8 +94,7 @@ async fn search_retained_logs(cluster: &Cluster, options: &LogsOptions) -> anyho
         }
         Outcome::Unsupported if can_fall_back => read_existing_pods(cluster, options).await,
         Outcome::Unsupported => bail!(
-            "these flags need retained logs, but the master runs an older version or `logs.enabled` is false; \
-             --grep searches the logs of existing pods"
+            "these flags need retained logs, but `logs.enabled` is false; --grep searches the logs of existing pods"
         ),
     }
 }

@@ -1,8 +1,8 @@
 //! `raftsman logs`: prints the logs of a pod, of the pods of a workload or selector, or searches the whole cluster.
 //! `-f` fails over between masters.
 //!
-//! A master searches the retained logs (`retained`). Without a filter on lines or time, or where a host is older or keeps
-//! no logs, `search` reads the log of each existing pod instead.
+//! A master searches the retained logs (`retained`). Without a filter on lines or time, or where a host keeps no logs,
+//! `search` reads the log of each existing pod instead.
 
 mod command;
 mod escaping;

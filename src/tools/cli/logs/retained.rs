@@ -32,9 +32,9 @@ pub(super) enum Outcome {
     Unsupported,
 }
 
-/// The effect of a host whose version cannot be searched.
+/// The effect of a host that keeps no logs.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum OldHosts {
+pub(super) enum HostsWithoutLogs {
     /// It is left out, with a warning.
     Skip,
     /// The search is [`Outcome::Unsupported`].
@@ -45,14 +45,14 @@ pub(super) async fn search(
     cluster: &Cluster,
     options: &LogsOptions,
     query: Query,
-    old_hosts: OldHosts,
+    without_logs: HostsWithoutLogs,
     out: &mut (dyn Write + Send),
 ) -> anyhow::Result<Outcome> {
     query.validate()?;
 
     let mut search = Search {
         query,
-        old_hosts,
+        without_logs,
         printer: Printer::new(options, out),
         printed: HashMap::new(),
         counts: None,
@@ -70,11 +70,8 @@ pub(super) async fn search(
         match search.request(cluster).await {
             Ok(Some(outcome)) => return Ok(outcome),
             Ok(None) => {}
-            Err(error) if is_old_master(&error) && search.progress == 0 => return Ok(Outcome::Unsupported),
+            Err(error) if is_disabled(&error) && search.progress == 0 => return Ok(Outcome::Unsupported),
             Err(error) if search.progress > 0 && failures < MAX_RETRIES && may_pass(&error) => {}
-            Err(error) if is_unknown_filter(&error) => {
-                bail!("the master runs an older version that cannot evaluate these filters; upgrade it")
-            }
             Err(error) => return Err(error),
         }
 
@@ -90,22 +87,14 @@ fn may_pass(error: &anyhow::Error) -> bool {
     is_transient(error) || matches!(error.downcast_ref(), Some(ClientError::Connect(_)))
 }
 
-fn is_unknown_filter(error: &anyhow::Error) -> bool {
-    error
-        .downcast_ref::<ClientError>()
-        .is_some_and(|error| error.code() == Some(400) && error.message().ends_with("unknown parameter"))
-}
-
-/// An older master treats the route as an unknown path, which most users may not get.
-fn is_old_master(error: &anyhow::Error) -> bool {
-    error.downcast_ref::<ClientError>().is_some_and(|error| {
-        error.code() == Some(404) || (error.code() == Some(403) && error.message().contains("cannot get path"))
-    })
+/// Whether no host keeps logs.
+fn is_disabled(error: &anyhow::Error) -> bool {
+    error.downcast_ref::<ClientError>().is_some_and(|error| error.code() == Some(404))
 }
 
 struct Search<'a> {
     query: Query,
-    old_hosts: OldHosts,
+    without_logs: HostsWithoutLogs,
     printer: Printer<'a>,
     /// The highest offset printed, by stream and whether it is standard error.
     printed: HashMap<(String, bool), u64>,
@@ -154,7 +143,7 @@ impl Search<'_> {
                 Frame::Stream(stream) => self.printer.add_stream(stream),
                 Frame::Line(line) => self.print(&line, &earlier),
                 Frame::Warning(warning)
-                    if warning.unsupported && self.old_hosts == OldHosts::GiveUp && self.progress == 0 =>
+                    if warning.unsupported && self.without_logs == HostsWithoutLogs::GiveUp && self.progress == 0 =>
                 {
                     return Ok(Some(Outcome::Unsupported));
                 }

@@ -114,7 +114,7 @@ pub async fn request_change(cluster: &Cluster, change: &Value) -> Result<Value, 
     }
 }
 
-/// Whether the change waits for a learner to catch up. Matches the message, because released masters send nothing else
+/// Whether the change waits for a learner to catch up. Matches the message, because masters send nothing else
 /// that distinguishes this from other 503 responses.
 fn is_learner_catching_up(error: &ClientError) -> bool {
     error.code() == Some(503) && error.message().contains("catches up")

@@ -8,8 +8,8 @@ use serde_json::json;
 fn members_response() -> Value {
     json!({ "leader": 2, "term": 7, "members": [
         { "id": 1, "name": "m1", "address": "10.89.0.11:6444", "role": "voter", "voter": true, "lag": 0, "lastSeenMillis": 12,
-          "version": "0.1.0" },
-        { "id": 2, "name": "m2", "address": "10.89.0.12:6444", "role": "leader", "voter": true, "lag": 0, "version": "0.1.0" },
+          "version": "0.3.0" },
+        { "id": 2, "name": "m2", "address": "10.89.0.12:6444", "role": "leader", "voter": true, "lag": 0, "version": "0.3.0" },
         { "id": 4, "name": "m4", "address": "10.89.0.14:6444", "role": "learner", "voter": false, "lag": 812,
           "lastSeenMillis": 61_000, "error": "no answer within 1 s" },
     ]})
@@ -20,8 +20,8 @@ fn table_shows_role_and_lag() {
     let output = table(&parse_members(&members_response()));
     let golden = "\
 ID   NAME   ADDRESS           ROLE      LAG   LAST SEEN   VERSION
-1    m1     10.89.0.11:6444   voter     0     now         v0.1.0
-2    m2     10.89.0.12:6444   leader    0     now         v0.1.0
+1    m1     10.89.0.11:6444   voter     0     now         v0.3.0
+2    m2     10.89.0.12:6444   leader    0     now         v0.3.0
 4    m4     10.89.0.14:6444   learner   812   61s ago     -
 ";
     assert_eq!(output, golden);

@@ -88,7 +88,7 @@ pub(super) async fn renew(target: &Target, ca_dir: Option<&Path>) -> anyhow::Res
                 ca.verify_issued(&pem).with_context(other)?;
             }
 
-            (ca.signing_with_newest().sign_client(&new.request, name, &["system:masters"])?, Some(bundle))
+            (ca.signing_with_newest().sign_client(&new.request, name, &["system:masters"])?, bundle)
         }
         None if old.not_after < jiff::Timestamp::now().as_second() => bail!(
             "the certificate has expired, so the cluster rejects it; add --ca-dir with raftsman-pki/ca or a master's pki.dir"
@@ -98,11 +98,8 @@ pub(super) async fn renew(target: &Target, ca_dir: Option<&Path>) -> anyhow::Res
             let body = json!({ "request": new.request });
             let response = post(&cluster, "/raftsman/v1/certificates/admin", &body).await?;
 
-            let bundle = match cluster.read(BUNDLE_PATH).await {
-                // An older master, whose CA never changes.
-                Err(error) if error.code() == Some(404) => None,
-                bundle => Some(CaBundle::parse(&serde_json::from_value::<CaResponse>(bundle?)?.bundle)?),
-            };
+            let CaResponse { bundle, .. } = serde_json::from_value(cluster.read(BUNDLE_PATH).await?)?;
+            let bundle = CaBundle::parse(&bundle)?;
 
             (serde_json::from_value::<RenewalResponse>(response)?.certificate, bundle)
         }
@@ -114,10 +111,7 @@ pub(super) async fn renew(target: &Target, ca_dir: Option<&Path>) -> anyhow::Res
     replace_file(&path, &text)?;
     raftsman_client::outln!("{}: certificate of {name:?} renewed until {}", path.display(), expiry.strftime("%F"));
 
-    match bundle {
-        Some(bundle) => update_trust(target, &bundle).await,
-        None => Ok(()),
-    }
+    update_trust(target, &bundle).await
 }
 
 #[cfg(test)]

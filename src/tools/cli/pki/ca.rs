@@ -2,7 +2,7 @@
 
 use super::admin::{self, client_certificate};
 use super::kubeconfig::update_trust;
-use super::renew::{explain_missing_route, post};
+use super::renew::post;
 use crate::masters::ClusterChoice;
 use anyhow::Context;
 use clap::Args;
@@ -75,7 +75,7 @@ pub(super) async fn rotate(options: &RotateOptions) -> anyhow::Result<ExitCode> 
 
 pub(super) async fn retire(options: &RetireOptions) -> anyhow::Result<ExitCode> {
     let target = options.choice.target()?;
-    let response = options.choice.open().await?.read(BUNDLE_PATH).await.map_err(explain_missing_route)?;
+    let response = options.choice.open().await?.read(BUNDLE_PATH).await?;
     let bundle = CaBundle::parse(&serde_json::from_value::<CaResponse>(response)?.bundle)?;
 
     if bundle.position().phase != Phase::Complete {

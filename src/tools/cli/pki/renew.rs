@@ -4,7 +4,7 @@ use crate::masters::ClusterChoice;
 use anyhow::bail;
 use clap::Args;
 use http::Method;
-use raftsman_client::connect::{ClientError, Cluster};
+use raftsman_client::connect::Cluster;
 use raftsman_client::outln;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -60,7 +60,7 @@ pub(super) async fn renew(options: &RenewOptions) -> anyhow::Result<ExitCode> {
     }
     if !pending.is_empty() {
         bail!(
-            "not renewed yet: {}. The order stays open for 24 hours. A host follows it once it runs this version and \
+            "not renewed yet: {}. The order stays open for 24 hours. A host follows it once it \
              reaches a master, unless it was revoked; its log has the reason",
             pending.join(", ")
         );
@@ -72,7 +72,7 @@ pub(super) async fn renew(options: &RenewOptions) -> anyhow::Result<ExitCode> {
 pub(super) async fn names(options: &NamesOptions) -> anyhow::Result<ExitCode> {
     let cluster = options.choice.open().await?;
     let response = if options.add.is_empty() && options.remove.is_empty() {
-        cluster.read(NAMES_PATH).await.map_err(explain_missing_route)?
+        cluster.read(NAMES_PATH).await?
     } else {
         post(&cluster, NAMES_PATH, &json!({ "add": options.add, "remove": options.remove })).await?
     };
@@ -82,21 +82,12 @@ pub(super) async fn names(options: &NamesOptions) -> anyhow::Result<ExitCode> {
         outln!("{name}");
     }
     if !pending.is_empty() {
-        bail!("the change is stored, but these masters are down or too old to apply it now: {}", pending.join(", "));
+        bail!("the change is stored, but these masters have not applied it yet: {}", pending.join(", "));
     }
 
     Ok(ExitCode::SUCCESS)
 }
 
-/// Posts to a route that older masters lack.
 pub(super) async fn post(cluster: &Cluster, path: &str, body: &Value) -> anyhow::Result<Value> {
-    cluster.write(Method::POST, path, "application/json", body).await.map_err(explain_missing_route)
-}
-
-pub(super) fn explain_missing_route(error: ClientError) -> anyhow::Error {
-    if error.is_missing_route() {
-        anyhow::anyhow!("the master runs a version without this command; upgrade all masters first")
-    } else {
-        error.into()
-    }
+    Ok(cluster.write(Method::POST, path, "application/json", body).await?)
 }

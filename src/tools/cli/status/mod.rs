@@ -22,8 +22,8 @@ use std::process::ExitCode;
 pub const START_HINT: &str =
     "Run `systemctl start raftsman` on a master's machine, or `raftsman up` for a local cluster.";
 
-/// Prefers the summary of a list of nodes or pods. Older masters respond with the whole list.
-pub const ACCEPT_SUMMARY: &str = "application/json;as=Summary;g=raftsman.io;v=v1,application/json";
+/// Asks for the summary of a list of nodes or pods.
+pub const ACCEPT_SUMMARY: &str = "application/json;as=Summary;g=raftsman.io;v=v1";
 
 /// Prints the status. Succeeds if every master is ready and a leader is known.
 ///

@@ -4,6 +4,7 @@ use super::masters::{expiry_notice, format_days};
 use jiff::Timestamp;
 use raftsman_api::backend::PEERS_UNREACHABLE;
 use raftsman_api::orphans::Orphans;
+use raftsman_api::release::{OutsideWindow, is_too_old};
 use raftsman_client::output::columns;
 use raftsman_config::CERTIFICATE_EXPIRY_ANNOTATION;
 use raftsman_logs::ship::WARNINGS_ANNOTATION;
@@ -137,13 +138,19 @@ impl NodeLine {
         let paths = list(&node["status"]["conditions"]).into_iter().find(|entry| entry["type"] == PEERS_UNREACHABLE);
         let path_failure =
             paths.filter(|entry| is_ready && entry["status"] == "True").map(|entry| text(&entry["message"]));
-        let warnings = warnings.lines().take(MAX_WARNINGS).chain(path_failure.as_deref());
+
+        // Such a node stays ready, because masters renew its lease, but it gets no updates.
+        let version = version(node["status"]["nodeInfo"]["containerRuntimeVersion"].as_str().unwrap_or_default());
+        let too_old =
+            is_too_old(&version).then(|| OutsideWindow::HostTooOld { host: "this node".to_owned() }.to_string());
+
+        let warnings = warnings.lines().take(MAX_WARNINGS).chain(path_failure.as_deref()).chain(too_old.as_deref());
 
         Self {
             name: text(&node["metadata"]["name"]),
             address: address.map(|entry| text(&entry["address"])).unwrap_or_default(),
             ready: Some(is_ready),
-            version: version(node["status"]["nodeInfo"]["containerRuntimeVersion"].as_str().unwrap_or_default()),
+            version,
             certificate_days: expiry.map(|expiry| (expiry.as_second() - now.as_second()).div_euclid(86_400)),
             orphans: crate::orphans::reported_by(node),
             warnings: warnings.map(|line| line.replace(char::is_control, " ")).collect(),
@@ -172,7 +179,7 @@ impl NodeLine {
     }
 }
 
-/// Extracts the agent's version from its runtime version (`raftsman://0.1.0`). `kubeletVersion` is the Kubernetes API's
+/// Extracts the agent's version from its runtime version (`raftsman://0.3.0`). `kubeletVersion` is the Kubernetes API's
 /// version.
 fn version(runtime: &str) -> String {
     runtime.strip_prefix("raftsman://").map(|version| format!("v{version}")).unwrap_or_default()
@@ -190,7 +197,7 @@ mod tests {
                 "status": {
                     "addresses": [{ "type": "InternalIP", "address": "10.0.0.9" }],
                     "conditions": [{ "type": "Ready", "status": ready }],
-                    "nodeInfo": { "containerRuntimeVersion": "raftsman://0.1.0" },
+                    "nodeInfo": { "containerRuntimeVersion": "raftsman://0.3.0" },
                 },
             })
         };
@@ -203,6 +210,16 @@ mod tests {
     }
 
     #[test]
+    fn node_that_is_too_old_gets_a_warning() {
+        for (runtime, is_reported) in [("raftsman://0.1.0", true), ("raftsman://0.2.0+1a2b3c4d", false), ("", false)] {
+            let node = json!({ "metadata": { "name": "n1" }, "status": { "nodeInfo": { "containerRuntimeVersion": runtime } } });
+            let text = Nodes::from_list(&json!({ "items": [node] })).text();
+
+            assert_eq!(text.contains("n1: this node runs a release older than"), is_reported, "{text}");
+        }
+    }
+
+    #[test]
     fn shows_log_sink_warnings_as_plain_text() {
         let annotations = json!({ WARNINGS_ANNOTATION: "log sink a: \u{1b}[2J\nlog sink b: down" });
         let list = json!({ "items": [{ "metadata": { "name": "n1", "annotations": annotations } }] });
@@ -211,7 +228,7 @@ mod tests {
 
     #[test]
     fn warns_about_expiring_certificates() {
-        let golden = "NODE   ADDRESS    READY   VERSION   CERTIFICATE\nn1     10.0.0.9   yes     v0.1.0    35 days\nn2     10.0.0.9   no      v0.1.0    2 days\nn3     10.0.0.9   yes     v0.1.0    -10 days\nn4     10.0.0.9   yes     v0.1.0    -\nn2: certificate expires in 2 days; renew it with `raftsman pki renew n2`\nn3: certificate has expired; renew it with `raftsman pki renew n3`\n";
+        let golden = "NODE   ADDRESS    READY   VERSION   CERTIFICATE\nn1     10.0.0.9   yes     v0.3.0    35 days\nn2     10.0.0.9   no      v0.3.0    2 days\nn3     10.0.0.9   yes     v0.3.0    -10 days\nn4     10.0.0.9   yes     v0.3.0    -\nn2: certificate expires in 2 days; renew it with `raftsman pki renew n2`\nn3: certificate has expired; renew it with `raftsman pki renew n3`\n";
         assert_eq!(nodes().text(), golden);
         assert!(!nodes().all_ready());
     }
@@ -221,11 +238,11 @@ mod tests {
         let line = |number: usize| NodeLine {
             name: format!("n{number}"),
             ready: Some(true),
-            version: "v0.1.0".to_owned(),
+            version: "v0.3.0".to_owned(),
             ..NodeLine::default()
         };
         let mut nodes = Nodes { lines: (0..5000).map(line).collect() };
-        assert_eq!(nodes.text(), "Nodes: 5000 (5000 v0.1.0), 5000 ready\n");
+        assert_eq!(nodes.text(), "Nodes: 5000 (5000 v0.3.0), 5000 ready\n");
 
         nodes.lines[..100].iter_mut().for_each(|line| line.certificate_days = Some(2));
         nodes.line("n4999").ready = Some(false);
@@ -245,7 +262,7 @@ mod tests {
 
         let golden = "\
 NODE   ADDRESS    PROCESS   READY            PODS   VERSION   CERTIFICATE
-n1     10.0.0.9   pid 7     yes              3      v0.1.0    35 days
+n1     10.0.0.9   pid 7     yes              3      v0.3.0    35 days
 n9     -          down      not registered   -      -         -
 ";
         assert_eq!(nodes.text(), golden);

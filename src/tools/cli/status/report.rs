@@ -118,28 +118,8 @@ pub struct PodCounts {
 }
 
 impl PodCounts {
-    /// Reads a PodSummary, or counts the pods of an older master's PodList.
-    pub fn from_list(list: &Value) -> Self {
-        if list["kind"] == "PodSummary" {
-            return Self::from_summary(list);
-        }
-
-        let mut pods = Self::default();
-        for pod in list["items"].as_array().into_iter().flatten() {
-            let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
-            let ready = conditions.any(|condition| condition["type"] == "Ready" && condition["status"] == "True");
-            let phase = pod["status"]["phase"].as_str().unwrap_or("Unknown");
-
-            *pods.phases.entry(phase.to_owned()).or_default() += 1;
-            pods.ready += usize::from(ready);
-            pods.total += 1;
-            *pods.by_node.entry(pod["spec"]["nodeName"].as_str().unwrap_or_default().to_owned()).or_default() += 1;
-        }
-
-        pods
-    }
-
-    fn from_summary(summary: &Value) -> Self {
+    /// Reads a PodSummary.
+    pub fn from_summary(summary: &Value) -> Self {
         let count = |value: &Value| value.as_u64().and_then(|count| usize::try_from(count).ok()).unwrap_or(0);
         let entries = |field: &str| summary[field].as_object().into_iter().flatten();
         Self {
@@ -170,22 +150,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn summarizes_pods_by_phase() {
-        let pod = |phase: &str, ready: &str| json!({"status": {"phase": phase, "conditions": [{"type": "Ready", "status": ready}]}});
-        let list = json!({"items": [pod("Running", "True"), pod("Running", "False"), pod("Pending", "False")]});
-        assert_eq!(PodCounts::from_list(&list).to_string(), "Pods: 3 (1 Pending, 2 Running), 1 ready");
-        assert_eq!(PodCounts::from_list(&json!({"items": []})).to_string(), "Pods: none");
-    }
+    fn summarizes_pods_by_phase_and_node() {
+        let summary =
+            json!({"total": 3, "ready": 1, "phases": {"Running": 2, "Pending": 1}, "nodes": {"n1": {"total": 2}}});
+        let counts = PodCounts::from_summary(&summary);
 
-    #[test]
-    fn summary_and_list_give_the_same_counts() {
-        let pod = json!({"spec": {"nodeName": "n1"}, "status": {"phase": "Running"}});
-        let summary = json!({
-            "kind": "PodSummary", "total": 2, "ready": 0, "phases": {"Running": 2}, "nodes": {"n1": {"total": 2}},
-        });
-        let counts = PodCounts::from_list(&summary);
-        assert_eq!(counts, PodCounts::from_list(&json!({"kind": "PodList", "items": [pod, pod]})));
+        assert_eq!(counts.to_string(), "Pods: 3 (1 Pending, 2 Running), 1 ready");
         assert_eq!((counts.on_node("n1"), counts.on_node("n2")), (2, 0));
+        assert_eq!(PodCounts::from_summary(&json!({"total": 0})).to_string(), "Pods: none");
     }
 
     #[test]
@@ -200,7 +172,7 @@ mod tests {
 
         assert!(mentions_trial_build("0.2.0+1a2b3c4d.trial", "v0.2.0+1a2b3c4d"));
         assert!(mentions_trial_build("0.2.0+1a2b3c4d", "v0.2.0+1a2b3c4d.trial"));
-        assert!(!mentions_trial_build("0.2.0+1a2b3c4d", "v0.1.0"));
+        assert!(!mentions_trial_build("0.2.0+1a2b3c4d", "v0.2.0"));
     }
 
     #[test]
@@ -210,7 +182,7 @@ mod tests {
                 url: "https://192.0.2.10:6443".to_owned(),
                 announcer: Ok("m1".to_owned()),
             }),
-            pods: Some(PodCounts::from_list(&json!({"items": [{"status": {"phase": "Running"}}]}))),
+            pods: Some(PodCounts::from_summary(&json!({"total": 1, "phases": {"Running": 1}}))),
             ..Report::default()
         };
         report.masters.line("m1").row.ready = Some(true);

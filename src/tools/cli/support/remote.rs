@@ -163,9 +163,6 @@ async fn choose_master(cluster: &Cluster, deadline: Instant) -> anyhow::Result<C
                 wait_until = Instant::now() + QUORUM_RESPONSE_TIMEOUT;
                 continue;
             }
-            Err(RequestError::Status { code: 404, .. }) => {
-                "it runs an older version without support bundles".to_owned()
-            }
             Err(RequestError::TimedOut) => "no response".to_owned(),
             Err(error) => {
                 is_denied |= matches!(error, RequestError::Status { code: 401 | 403, .. });

@@ -85,12 +85,6 @@ impl ClientError {
         self.code() == Some(503) && is_node_unreachable_message(&self.message())
     }
 
-    /// Whether the master does not serve the requested `/raftsman/v1` route, as an older version may not. Matches the
-    /// message, because existing routes return the same code and reason for an unknown host or name.
-    pub fn is_missing_route(&self) -> bool {
-        self.code() == Some(404) && self.message().contains("(/raftsman/v1/")
-    }
-
     /// Whether the error is displayed with kubectl's "Error from server" prefix.
     pub fn has_server_prefix(&self) -> bool {
         matches!(self, Self::Status(_)) && self.reason() != "Invalid"
@@ -146,8 +140,8 @@ fn status_text(status: &Value) -> String {
     text
 }
 
-/// Whether the message of a 503 is a master's report that it cannot reach a node. Matches the message, because released
-/// masters send nothing else that distinguishes this from other 503 responses.
+/// Whether the message of a 503 is a master's report that it cannot reach a node. Matches the message, because masters
+/// send nothing else that distinguishes this from other 503 responses.
 pub(super) fn is_node_unreachable_message(message: &str) -> bool {
     message.starts_with("node ") && message.contains(" cannot be reached")
 }
@@ -187,7 +181,6 @@ fn hint(reason: &str, message: &str) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     #[test]
     fn a_role_is_suggested_only_if_authorization_failed() {
@@ -196,15 +189,5 @@ mod tests {
 
         assert!(hint("Forbidden", unauthorized).is_some());
         assert_eq!(hint("Forbidden", not_admitted), None);
-    }
-
-    #[test]
-    fn missing_route_is_distinguished_from_other_errors() {
-        let error = |code: u16, message: &str| ClientError::Status(Box::new(json!({"code": code, "message": message})));
-        let unknown_path = "the server could not find the requested resource (/raftsman/v1/federation/init)";
-        assert!(error(404, unknown_path).is_missing_route());
-        assert!(!error(500, unknown_path).is_missing_route());
-        assert!(!error(404, "the server could not find the requested resource").is_missing_route());
-        assert!(!error(404, r#"there is no member or token "west""#).is_missing_route());
     }
 }

@@ -82,7 +82,7 @@ pub async fn collect_report(
 
     let lists = futures::try_join!(api.get("/api/v1/nodes", ACCEPT_SUMMARY), api.get("/api/v1/pods", ACCEPT_SUMMARY));
     let (nodes, pods) = match lists {
-        Ok((nodes, pods)) => (nodes, PodCounts::from_list(&pods)),
+        Ok((nodes, pods)) => (nodes, PodCounts::from_summary(&pods)),
         Err(error) => {
             return Ok((Report { problem: Some(format!("Failed to list nodes and pods: {error}")), ..report }, false));
         }

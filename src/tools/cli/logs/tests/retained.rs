@@ -1,4 +1,4 @@
-use crate::logs::retained::{OldHosts, Outcome, search};
+use crate::logs::retained::{HostsWithoutLogs, Outcome, search};
 use crate::logs::{LogsOptions, run};
 use clap::Parser;
 use raftsman_client::connect::fake::{FakeCluster, FakeResponse};
@@ -43,7 +43,8 @@ async fn output(line: &str, respond: impl Fn(&str) -> FakeResponse + Send + Sync
     let cluster = fake.cluster(&[server.address]).await;
     let options = options(line);
     let mut out = Vec::new();
-    let outcome = search(&cluster, &options, options.query("a").unwrap(), OldHosts::GiveUp, &mut out).await.unwrap();
+    let outcome =
+        search(&cluster, &options, options.query("a").unwrap(), HostsWithoutLogs::GiveUp, &mut out).await.unwrap();
     (String::from_utf8(out).unwrap(), outcome)
 }
 
@@ -55,8 +56,8 @@ fn flags_become_parameters() {
         ("web", "namespace=a&pod=web&defaultContainer=true&instance=latest"),
         ("pod/web side -p", "namespace=a&pod=web&container=side&instance=previous"),
         ("deploy/web --text x -C 2", "namespace=a&workload=deploy%2Fweb&context=2&text=x"),
-        ("web --text a --text b", "namespace=a&pod=web&defaultContainer=true&syntax=2&text=a&text=b"),
-        ("web-* -A --since 1d1s --exclude x", "pod=web-*&sinceSeconds=86401&syntax=2&exclude=x"),
+        ("web --text a --text b", "namespace=a&pod=web&defaultContainer=true&text=a&text=b"),
+        ("web-* -A --since 1d1s --exclude x", "pod=web-*&sinceSeconds=86401&exclude=x"),
         ("-A --level WARNING --count-by pod", "level=warn&countBy=pod"),
         ("--hosts --node m1 --limit 5", "source=hosts&node=m1&limit=5"),
     ] {
@@ -117,11 +118,10 @@ async fn a_response_that_breaks_off_is_resumed_without_duplicates() {
 }
 
 #[tokio::test]
-async fn old_masters_and_nodes_are_recognized() {
-    let old_node = json!({"type": "warning", "host": "n2", "message": "old", "unsupported": true});
-    assert_eq!(output("-A", move |_| response(&[], &[old_node.clone(), end()])).await.1, Outcome::Unsupported);
+async fn hosts_without_logs_are_recognized() {
+    let disabled = json!({"type": "warning", "host": "n2", "message": "disabled", "unsupported": true});
+    assert_eq!(output("-A", move |_| response(&[], &[disabled.clone(), end()])).await.1, Outcome::Unsupported);
     assert_eq!(output("-A", |_| status(404, "not found")).await.1, Outcome::Unsupported);
-    assert_eq!(output("-A", |_| status(403, "User \"jane\" cannot get path")).await.1, Outcome::Unsupported);
 }
 
 #[tokio::test]

@@ -32,7 +32,7 @@ pub struct Masters {
     pub term: u64,
     /// The cluster level: the feature level that all members' binaries support.
     pub level: Option<u64>,
-    /// Store usage; older masters do not report it.
+    /// Store usage, if a master has listed the members.
     pub store: Option<StoreUsage>,
     /// Days until the CA certificate expires.
     pub ca_days: Option<i64>,
@@ -351,7 +351,7 @@ mod tests {
     fn masters() -> Masters {
         let members = json!({ "leader": 1, "term": 7, "members": [
             { "id": 1, "name": "m1", "address": "10.0.0.1:6444", "role": "leader", "voter": true, "lag": 0, "ready": true,
-              "version": "0.1.0", "applied": 90, "revision": 40, "certificateDays": 12, "diskFree": 5_000_000_000u64,
+              "version": "0.3.0", "applied": 90, "revision": 40, "certificateDays": 12, "diskFree": 5_000_000_000u64,
               "diskTotal": 10_000_000_000u64 },
             { "id": 2, "name": "m2", "address": "10.0.0.2:6444", "role": "voter", "voter": true,
               "error": "no answer within 1 s" },
@@ -384,7 +384,7 @@ mod tests {
 
     #[test]
     fn prints_problems_below_table() {
-        let golden = "Leader: m1, term 7, cluster level 3\n\nMASTER   ADDRESS         READY       ROLE     LAG   APPLIED   REVISION   VERSION   CERTIFICATE   DISK FREE\nm1       10.0.0.1:6444   yes         leader   0     90        40         v0.1.0    12 days       5.0 GB (50%)\nm2       10.0.0.2:6444   no answer   voter    -     -         -          -         -             -\nm1: certificate expires in 12 days; renew it with `raftsman pki renew m1`\nm2: no answer within 1 s\nm2: run `systemctl status raftsman` there; if it is running, check that TCP port 6444 is open between the masters in both directions\n";
+        let golden = "Leader: m1, term 7, cluster level 3\n\nMASTER   ADDRESS         READY       ROLE     LAG   APPLIED   REVISION   VERSION   CERTIFICATE   DISK FREE\nm1       10.0.0.1:6444   yes         leader   0     90        40         v0.3.0    12 days       5.0 GB (50%)\nm2       10.0.0.2:6444   no answer   voter    -     -         -          -         -             -\nm1: certificate expires in 12 days; renew it with `raftsman pki renew m1`\nm2: no answer within 1 s\nm2: run `systemctl status raftsman` there; if it is running, check that TCP port 6444 is open between the masters in both directions\n";
         assert_eq!(masters().text(), golden);
         assert!(!masters().is_healthy());
         let none = Masters::from_responses(&json!({ "members": [] }), &Value::Null);
@@ -505,7 +505,7 @@ mod tests {
         masters.line("m2").process = Some("down".to_owned());
         masters.line("m2").update_from_probe(&down_master());
         masters.line("m3").process = Some("pid 9".to_owned());
-        let golden = "Leader: m1, term 7, cluster level 3\n\nMASTER   ADDRESS         PROCESS   READY       ROLE     LAG   APPLIED   REVISION   VERSION   CERTIFICATE   DISK FREE\nm1       10.0.0.1:6444   pid 7     yes         leader   0     90        40         v0.1.0    12 days       5.0 GB (50%)\nm2       10.0.0.2:6444   down      refused     voter    -     -         -          -         -             -\nm3       -               pid 9     no answer   -        -     -         -          -         -             -\nm1: certificate expires in 12 days; renew it with `raftsman pki renew m1`\n";
+        let golden = "Leader: m1, term 7, cluster level 3\n\nMASTER   ADDRESS         PROCESS   READY       ROLE     LAG   APPLIED   REVISION   VERSION   CERTIFICATE   DISK FREE\nm1       10.0.0.1:6444   pid 7     yes         leader   0     90        40         v0.3.0    12 days       5.0 GB (50%)\nm2       10.0.0.2:6444   down      refused     voter    -     -         -          -         -             -\nm3       -               pid 9     no answer   -        -     -         -          -         -             -\nm1: certificate expires in 12 days; renew it with `raftsman pki renew m1`\n";
         assert_eq!(masters.text(), golden);
         assert!(!masters.is_healthy());
     }
