@@ -162,7 +162,7 @@ fn main() -> ExitCode {
             | Command::Gateway(_)
             | Command::Bench(raftsman_bench::Command::Member { .. })
     ) {
-        // Other commands start programs that would inherit the setting: editors, benchmark baselines and older releases.
+        // Other commands start programs that would inherit the setting: editors and benchmark baselines.
         raftsman_sys::restore_transparent_huge_pages();
     }
 

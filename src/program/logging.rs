@@ -23,20 +23,11 @@ pub fn init_for_host() -> ProcessLog {
 fn install(writer: BoxMakeWriter) {
     let configured = std::env::var("RAFTSMAN_LOG").ok();
     let filter = configured
-        .and_then(|filter| EnvFilter::builder().parse(with_quiet_openraft(with_current_crate_names(&filter))).ok())
+        .and_then(|filter| EnvFilter::builder().parse(with_quiet_openraft(filter)).ok())
         .unwrap_or_else(|| EnvFilter::new(DEFAULT_FILTER));
     let logger = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).with_writer(writer);
     // By default a failed write is reported with `eprintln!`, which panics when stderr is a file on a full disk.
     logger.log_internal_errors(false).init();
-}
-
-/// Rewrites directives for `raftsman_proxy`, which is the name of the gateway's crate in earlier releases.
-fn with_current_crate_names(filter: &str) -> String {
-    let rename = |directive: &str| match directive.trim_start().strip_prefix("raftsman_proxy") {
-        Some(rest) => format!("raftsman_gateway{rest}"),
-        None => directive.to_owned(),
-    };
-    filter.split(',').map(rename).collect::<Vec<_>>().join(",")
 }
 
 /// Exempts openraft from a global `info` unless the filter names it. At that level it logs every heartbeat.
@@ -55,19 +46,6 @@ mod tests {
         assert_eq!(with_quiet_openraft(filter.into()), format!("openraft=error,{filter}"));
         for filter in ["debug", "off", "raftsman_store=info", "info,openraft=info"] {
             assert_eq!(with_quiet_openraft(filter.into()), filter);
-        }
-    }
-
-    #[test]
-    fn former_crate_name_selects_the_gateway() {
-        for (filter, expected) in [
-            ("raftsman_proxy", "raftsman_gateway"),
-            ("info,raftsman_proxy=debug", "info,raftsman_gateway=debug"),
-            ("raftsman_proxy::serve=trace,warn", "raftsman_gateway::serve=trace,warn"),
-            ("raftsman_apiserver::aggregate::proxy=debug", "raftsman_apiserver::aggregate::proxy=debug"),
-            ("", ""),
-        ] {
-            assert_eq!(with_current_crate_names(filter), expected);
         }
     }
 }

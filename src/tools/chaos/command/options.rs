@@ -83,7 +83,7 @@ pub struct TestOptions {
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     max_latency: Option<Duration>,
     /// Timeout for each probe and write [default: 5s]
-    #[arg(long, alias = "patience", value_name = "TIME", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     probe_timeout: Option<Duration>,
     /// A shell command that must succeed after the faults
     #[arg(long, value_name = "COMMAND")]

@@ -4,7 +4,6 @@
 mod chart;
 mod diagnostics;
 mod endurance;
-mod former_names;
 mod html;
 mod junit;
 mod log_links;

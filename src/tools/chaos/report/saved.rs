@@ -1,6 +1,5 @@
 //! The run summary saved next to the report, for aggregating many runs: check results, recovery times and counts.
 
-use super::former_names;
 use super::model::{ReportModel, RequestCounts};
 use crate::record::{FaultSpan, Stream};
 use serde::{Deserialize, Serialize};
@@ -36,11 +35,9 @@ pub struct SavedRun {
 /// The result of one invariant check.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedCheck {
-    #[serde(deserialize_with = "former_names::invariant")]
     pub name: String,
     pub holds: bool,
     /// The evidence, or the violation.
-    #[serde(deserialize_with = "former_names::evidence")]
     pub basis: String,
 }
 
@@ -48,7 +45,6 @@ pub struct SavedCheck {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedTimes {
     /// The measurement's name.
-    #[serde(deserialize_with = "former_names::measurement")]
     pub what: String,
     /// Durations in microseconds.
     pub micros: Vec<u64>,
@@ -57,7 +53,6 @@ pub struct SavedTimes {
 /// Request counts of one stream.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedRequests {
-    #[serde(deserialize_with = "former_names::stream")]
     pub stream: String,
     /// Total requests.
     pub all: usize,
