@@ -12,27 +12,14 @@ use std::sync::Arc;
 pub const LEVEL: u32 = 5;
 
 /// The lowest level of a binary that can run in one cluster with this one. Stored data of any level still opens.
+///
+/// Nothing is gated on this level or a lower one: the cluster level is below it only while new binaries start on old data.
 pub const OLDEST_PEER: u32 = 4;
-
-/// The release whose level is [`OLDEST_PEER`].
-pub const OLDEST_PEER_RELEASE: &str = "0.2.0";
-
-/// From this level on, members' disks hold encrypted records, which older binaries cannot read.
-pub const ENCRYPTION: u32 = 2;
 
 /// The feature level of each member, by member ID. Not served by the API.
 const MEMBERS: &str = "raftsman/members";
 /// The resource that holds the cluster level. Not served by the API.
 pub const CLUSTER: &str = "raftsman/cluster";
-
-/// From this level on, every leader consults a node's witnesses before it reassigns a pod, so nodes may rely on them.
-pub const FENCING_WITNESSES: u32 = 3;
-
-/// From this level on, every leader scales its timeouts with the heartbeat interval, so the interval may grow.
-pub const SCALED_HEARTBEATS: u32 = 3;
-
-/// From this level on, every master runs release 0.2 or later, and knows the records and fields that it added.
-pub const RELEASE_0_2: u32 = 4;
 
 fn member_key(member: u64) -> Key {
     Key::new(&Resource::from(MEMBERS), "", &member.to_string())
@@ -43,26 +30,8 @@ fn cluster_key() -> Key {
 }
 
 fn read(view: &View, key: &Key) -> Option<u32> {
-    parse(&view.get(key)?.json())
-}
-
-fn parse(json: &[u8]) -> Option<u32> {
-    let value: Value = serde_json::from_slice(json).ok()?;
+    let value: Value = serde_json::from_slice(&view.get(key)?.json()).ok()?;
     value["level"].as_u64().and_then(|level| u32::try_from(level).ok())
-}
-
-/// Returns the cluster level if `key` is the object that stores it.
-pub fn from_object(key: &Key, json: &[u8]) -> Option<u32> {
-    if key.resource.as_str() == CLUSTER { parse(json) } else { None }
-}
-
-/// Returns the cluster level that a transaction sets, if any.
-pub fn changed_by(txn: &Txn) -> Option<u32> {
-    let levels = txn.ops.iter().filter_map(|op| match op {
-        Op::Put { key, body, .. } => from_object(key, &body.json),
-        _ => None,
-    });
-    levels.last()
 }
 
 fn put(key: Key, level: u32, version: &str) -> Op {
@@ -127,7 +96,6 @@ mod tests {
 
         report_level(&mut state, 3, 2);
         let txn = raise(&state.view(), &[1, 2, 3], 4).unwrap();
-        assert_eq!((changed_by(&txn), changed_by(&report(&state.view(), 1, 9, "").unwrap())), (Some(2), None));
         state.apply(4, &txn);
         assert_eq!(cluster_level(&state.view()), 2);
 
