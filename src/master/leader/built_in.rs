@@ -24,6 +24,10 @@ pub async fn create(api: Arc<Api>, term: u64, status: Arc<LeaderStatus>, cancel:
     let head_start = attempted.clone();
     task::spawn(cancel.run_until_cancelled_owned(async move {
         let caller = Caller::leader(term);
+
+        // Writes to workloads would start it too, but controllers should plan from migrated templates.
+        retry("migrating the stored pod templates", &status, || api.migrate_templates()).await;
+
         let objects = retry("creating the built-in objects", &status, || async {
             let result = bootstrap(&api, &caller).await;
             attempted.cancel();

@@ -17,6 +17,8 @@ pub mod node_summaries;
 pub mod pod_metrics;
 pub mod quorum;
 pub mod standby;
+#[cfg(test)]
+mod stored_workload_tests;
 mod views;
 
 pub use api_services::ApiServices;

@@ -6,7 +6,7 @@ use crate::tenants::{Charges, TenantAccounts};
 use crate::throttle::Throttle;
 use parking_lot::Mutex;
 use raftsman_state::store::{Health, Leadership, Members, Store, StoreError, StoreStatus};
-use raftsman_state::{Outcome, Txn, View};
+use raftsman_state::{Op, Outcome, Txn, View};
 use raftsman_util::metrics::Registry;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -111,9 +111,19 @@ impl QuotaStore {
     }
 }
 
+/// Whether a transaction is part of a one-time migration of stored objects. No limit applies to it: writes wait for the
+/// migration, also those that would free space.
+fn is_migration(txn: &Txn) -> bool {
+    txn.ops.iter().any(|op| matches!(op, Op::Put { key, .. } if key.resource.as_str() == "raftsman/migrations"))
+}
+
 #[async_trait::async_trait]
 impl Store for QuotaStore {
     async fn propose(&self, txn: Txn) -> Result<Outcome, StoreError> {
+        if is_migration(&txn) {
+            return self.inner.propose(txn).await;
+        }
+
         let _in_flight = match self.admit(&txn) {
             // This master may not have applied a delete yet that another one has acknowledged.
             Err(StoreError::Full(_)) => {
@@ -181,5 +191,33 @@ impl Store for QuotaStore {
 
     fn status(&self) -> StoreStatus {
         self.inner.status()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use raftsman_apiserver::ApiConfig;
+    use raftsman_apiserver::write::Api;
+    use raftsman_state::memory::MemoryStore;
+    use raftsman_state::{Body, Key, Resource};
+    use serde_json::json;
+
+    #[tokio::test]
+    async fn a_full_store_is_migrated() {
+        let key = Key::new(&Resource::from("podtemplates"), "default", "t");
+        let template = json!({ "spec": { "containers": [{ "name": "c", "image": "i" }] } });
+        let object =
+            json!({ "apiVersion": "v1", "kind": "PodTemplate", "metadata": { "name": "t" }, "template": template });
+        let put = Op::Put { key: key.clone(), meta: Arc::default(), body: Body::plain(object.to_string()) };
+
+        let inner = Arc::new(MemoryStore::default());
+        inner.propose(Txn { ops: vec![put], ..Txn::default() }).await.unwrap();
+        let revision = inner.view().revision();
+
+        let full = Arc::new(QuotaStore::new(inner.clone(), 1));
+        Api::new(full, ApiConfig::default()).migrate_templates().await.unwrap();
+
+        assert!(inner.view().get(&key).unwrap().revision > revision);
     }
 }

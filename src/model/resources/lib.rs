@@ -5,6 +5,7 @@
 
 pub mod cbor;
 pub mod crd;
+pub mod dependents;
 pub mod kind;
 pub mod kinds;
 pub mod limits;

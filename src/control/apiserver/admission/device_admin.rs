@@ -10,7 +10,6 @@ use raftsman_apimachinery::meta;
 use raftsman_apimachinery::status::{Cause, Status};
 use raftsman_apimachinery::value::At;
 use raftsman_resources::kind::Subresource;
-use raftsman_resources::kinds::pod::new_rules;
 use raftsman_resources::meta_validation;
 use raftsman_state::{Key, Resource};
 use serde_json::Value;
@@ -91,7 +90,6 @@ impl AdmissionPlugin for DeviceAdminAccess {
             Some(_) => return Ok(()),
         }
 
-        causes.iter_mut().for_each(new_rules::unmark);
         Err(invalid(review, causes))
     }
 

@@ -5,8 +5,6 @@
 
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::At;
-use raftsman_state::View;
-use raftsman_state::level::{RELEASE_0_2, cluster_level};
 use serde_json::Value;
 use std::collections::HashSet;
 
@@ -26,12 +24,11 @@ pub(super) struct MountableSecrets<'a> {
 }
 
 impl<'a> MountableSecrets<'a> {
-    /// `None` if the account's pods may use any Secret. Release 0.1 ignored the annotation, so it is not enforced while
-    /// a rolling upgrade may have to replace such pods.
-    pub fn of(view: &View, account: &'a Value) -> Option<Self> {
+    /// `None` if the account's pods may use any Secret.
+    pub fn of(account: &'a Value) -> Option<Self> {
         let is_requested = matches!(meta::annotation(account, ANNOTATION)?, "1" | "t" | "T" | "true" | "True" | "TRUE");
 
-        (is_requested && cluster_level(view) >= RELEASE_0_2).then_some(Self { account })
+        is_requested.then_some(Self { account })
     }
 
     pub fn check_new_pod(&self, pod: &Value) -> Result<(), UnlistedSecret> {
@@ -77,7 +74,6 @@ mod tests {
     use crate::write::{Api, Caller, PatchKind, Target, WriteOptions};
     use raftsman_apimachinery::patch;
     use raftsman_resources::kind::Subresource;
-    use raftsman_state::level;
     use raftsman_state::memory::MemoryStore;
     use serde_json::{Value, json};
     use std::sync::Arc;
@@ -108,10 +104,9 @@ mod tests {
             Self { api, caller }
         }
 
-        async fn finish_upgrade(&self) {
-            let store = self.api.store();
-            store.propose(level::report(&store.view(), 1, level::RELEASE_0_2, "").unwrap()).await.unwrap();
-            store.propose(level::raise(&store.view(), &[1], 1).unwrap()).await.unwrap();
+        async fn set_enforcement(&self, value: &str) {
+            let annotated = json!({ "metadata": { "annotations": { ANNOTATION: value } } });
+            self.patch(&target("serviceaccounts", "restricted"), annotated).await.unwrap();
         }
 
         /// Returns the pod's name, or the code of the rejection.
@@ -137,7 +132,6 @@ mod tests {
     #[tokio::test]
     async fn a_new_pod_may_use_only_listed_secrets() {
         let fixture = Fixture::new().await;
-        fixture.finish_upgrade().await;
 
         for (secret, pull_secret, rejection) in [("listed", "registry", None), ("registry", "listed", Some(403))] {
             let variable = json!({ "name": "A", "valueFrom": { "secretKeyRef": { "name": secret, "key": "a" } } });
@@ -154,17 +148,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_template_follows_the_cluster_level_and_the_annotation() {
+    async fn a_template_follows_the_annotation() {
         let fixture = Fixture::new().await;
         let fields = json!({ "containers": containers_with("other") });
-        fixture.create_pod(&fields).await.unwrap();
-
-        fixture.finish_upgrade().await;
         assert_eq!(fixture.create_pod(&fields).await, Err(403));
 
         for (value, rejection) in [("false", None), ("1", Some(403))] {
-            let annotated = json!({ "metadata": { "annotations": { ANNOTATION: value } } });
-            fixture.patch(&target("serviceaccounts", "restricted"), annotated).await.unwrap();
+            fixture.set_enforcement(value).await;
 
             assert_eq!(fixture.create_pod(&fields).await.err(), rejection, "{value}");
         }
@@ -173,8 +163,9 @@ mod tests {
     #[tokio::test]
     async fn only_the_ephemeral_containers_of_a_stored_pod_are_checked() {
         let fixture = Fixture::new().await;
+        fixture.set_enforcement("false").await;
         let name = fixture.create_pod(&json!({ "imagePullSecrets": [{ "name": "other" }] })).await.unwrap();
-        fixture.finish_upgrade().await;
+        fixture.set_enforcement("true").await;
 
         let pod = target("pods", &name);
         fixture.patch(&pod, json!({ "metadata": { "labels": { "a": "b" } } })).await.unwrap();

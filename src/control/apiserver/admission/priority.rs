@@ -5,7 +5,6 @@
 use super::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::revision_cache::RevisionCache;
 use crate::webhook_client::PlanError;
-use crate::write::stored_controller;
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::{At, set, set_default};
 use raftsman_state::{Key, Resource, View};
@@ -78,11 +77,8 @@ impl AdmissionPlugin for Priority {
             ));
         }
 
-        // Release 0.1 let a pod refuse to preempt, and the templates that it stored must still create their pods.
-        let is_derived = || !review.is_client || stored_controller(review.context.view, review.object).is_some();
-        let is_waived = || class.preemption != "Never" && is_derived();
         let policy = review.object.at("spec.preemptionPolicy").as_str();
-        if policy.is_some_and(|policy| policy != class.preemption) && !is_waived() {
+        if policy.is_some_and(|policy| policy != class.preemption) {
             return forbidden(&format!("preemptionPolicy must be {}, as in the pod's PriorityClass", class.preemption));
         }
 

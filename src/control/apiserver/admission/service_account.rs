@@ -88,7 +88,7 @@ fn find_account(review: &AdmissionContext<'_>) -> Result<Value, PlanError> {
 
 /// Checks the Secrets of a new pod, or of a stored pod's ephemeral containers.
 fn check_secrets(review: &AdmissionContext<'_>, account: &Value) -> Result<(), PlanError> {
-    let Some(mountable) = MountableSecrets::of(review.context.view, account) else { return Ok(()) };
+    let Some(mountable) = MountableSecrets::of(account) else { return Ok(()) };
 
     let checked = match review.operation {
         Operation::Create => mountable.check_new_pod(review.object),

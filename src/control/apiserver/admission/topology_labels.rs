@@ -4,12 +4,9 @@
 
 use super::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::webhook_client::PlanError;
-use crate::write::stored_controller;
-use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::{At, ensure};
 use raftsman_resources::kind::Subresource;
-use raftsman_state::{Key, Object, Resource};
-use serde_json::Value;
+use raftsman_state::{Key, Resource};
 
 pub(super) struct PodTopologyLabels;
 
@@ -36,7 +33,6 @@ impl AdmissionPlugin for PodTopologyLabels {
 
         for key in LABELS {
             if let Some(value) = node.meta.label(key)
-                && !is_selected_by_controller(review, key)
                 && let Some(labels) = ensure(review.object, "metadata.labels")
             {
                 labels.insert(key.to_owned(), value.into());
@@ -44,32 +40,6 @@ impl AdmissionPlugin for PodTopologyLabels {
         }
         Ok(())
     }
-}
-
-/// Whether the pod has the label, and its controller selects on it. Upstream overwrites it even then, and the controller
-/// releases and replaces one pod after another. Release 0.1 ran such workloads.
-fn is_selected_by_controller(review: &AdmissionContext<'_>, key: &str) -> bool {
-    let view = review.context.view;
-
-    let controller = if review.target.subresource == Some(Subresource::Binding) {
-        let pod = view.get(&review.target.key()).filter(|pod| pod.meta.label(key).is_some());
-        pod.and_then(|pod| stored_controller(view, &parse(pod)))
-    } else {
-        meta::label(review.object, key).and_then(|_| stored_controller(view, review.object))
-    };
-
-    controller.is_some_and(|controller| names_label(parse(controller).at("spec.selector"), key))
-}
-
-fn parse(object: &Object) -> Value {
-    serde_json::from_slice(&object.json()).unwrap_or_default()
-}
-
-/// A ReplicationController's selector is a plain map.
-fn names_label(selector: &Value, key: &str) -> bool {
-    selector.get(key).is_some()
-        || selector.at("matchLabels").get(key).is_some()
-        || selector.list("matchExpressions").iter().any(|requirement| requirement.text("key") == key)
 }
 
 #[cfg(test)]
@@ -136,7 +106,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_label_that_the_controller_selects_on_is_kept() {
+    async fn a_label_that_the_controller_selects_on_is_overwritten_too() {
         let [region, zone] = LABELS;
         let fixture = Fixture::with_node(json!({ region: "r1", zone: "z1" })).await;
 
@@ -151,7 +121,7 @@ mod tests {
             json!({ "apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "set", "uid": uid, "controller": true });
 
         for pod in fixture.place_pods(json!({ "labels": labels, "ownerReferences": [owner] })).await {
-            assert_eq!((pod.meta.label(zone), pod.meta.label(region)), (Some("other"), Some("r1")));
+            assert_eq!((pod.meta.label(zone), pod.meta.label(region)), (Some("z1"), Some("r1")));
         }
     }
 }

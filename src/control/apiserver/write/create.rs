@@ -10,7 +10,6 @@ use super::decode::{decode, drop_duplicate_owners, prune_applied};
 use super::encode::draft;
 use super::managers::{self, Ownership};
 use super::plan::{Change, Plan};
-use super::pod_compatibility::{SpecDefaults, waive_new_rules};
 use super::request::WriteRequest;
 use super::update::expected_revision;
 use crate::admission::Operation;
@@ -76,8 +75,7 @@ pub(super) fn plan_create(
 
     let mut object = sent.clone();
     drop_duplicate_owners(&mut object, options);
-    let defaults = SpecDefaults::new(view, caller, request.target, &object, None);
-    defaults.apply(&mut object);
+    request.target.kind.default(&mut object);
 
     let mut target = request.target.with_name(object.text("metadata.name"));
     // raftsman's own Events outnumber all other objects, and managed fields would be a large part of each.
@@ -88,7 +86,6 @@ pub(super) fn plan_create(
 
     let namespace = namespace_compares(view, &target)?;
     ctx.admission.mutate(ctx, requester, Operation::Create, &target, &mut object, None)?;
-    defaults.apply_after_admission(&mut object);
     drop_duplicate_owners(&mut object, options);
 
     // Before `prepare_create`, which derives a Job's selector and labels from its UID and name.
@@ -102,13 +99,13 @@ pub(super) fn plan_create(
 
     // Check before allocating, so that a duplicate fails for its name and not for its IP.
     if let Some(existing) = view.get(&target.key()) {
-        validate_new(view, request, &object)?;
+        validate_new(&target, &object)?;
         ctx.admission.validate_existing(ctx, requester, &target, &mut object)?;
         return Err(already_exists(&target, existing).into());
     }
 
     let mut effects = allocator::allocate(view, ctx.config, &target, None, &mut object, ctx.request_time)?;
-    validate_new(view, request, &object)?;
+    validate_new(&target, &object)?;
     if ownership == Ownership::Applied {
         object = prune_applied(&target, object)?;
     }
@@ -143,13 +140,11 @@ fn assign_identity(ctx: &WriteContext<'_>, target: &mut Target, object: &mut Val
 }
 
 /// Validates the metadata, and the object by the rules of its kind.
-fn validate_new(view: &View, request: WriteRequest<'_>, object: &Value) -> Result<(), Status> {
-    let WriteRequest { caller, target, options } = request;
+fn validate_new(target: &Target, object: &Value) -> Result<(), Status> {
     let info = target.info();
 
     let mut causes = meta_validation::validate(object, info);
     causes.extend(target.kind.validate(object));
-    waive_new_rules(view, caller, Some(object), &mut causes, &options.warnings);
 
     if causes.is_empty() { Ok(()) } else { Err(Status::invalid(info.group, info.kind, display_name(object), causes)) }
 }

@@ -8,19 +8,21 @@ use super::convert::to_storage_version;
 use super::decode::{drop_duplicate_owners, prune_applied};
 use super::encode::draft;
 use super::managers::{self, Ownership};
+use super::migration::keep_stored_defaults;
 use super::plan::{Change, Effects, Plan};
-use super::pod_compatibility::{SpecDefaults, waive_new_rules};
 use super::request::WriteRequest;
 use super::{Preconditions, Target, deletion};
 use crate::admission::Operation;
 use crate::allocator;
 use crate::webhook_client::PlanError;
+use raftsman_apimachinery::meta;
 use raftsman_apimachinery::status::{Cause, Status};
 use raftsman_apimachinery::value::{At, set};
 use raftsman_resources::kind::ChangeCauses;
 use raftsman_resources::kind::Subresource;
+use raftsman_resources::kinds::template;
 use raftsman_resources::{managed_fields, meta_validation, unset_fields};
-use raftsman_state::{Compare, Object, View};
+use raftsman_state::{Compare, Object};
 use serde_json::Value;
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -46,8 +48,8 @@ pub(super) fn plan_update(
     set(&mut object, "metadata.resourceVersion", current.revision.to_string());
 
     drop_duplicate_owners(&mut object, options);
-    let defaults = SpecDefaults::new(view, caller, target, &object, Some(old));
-    defaults.apply(&mut object);
+    keep_stored_defaults(view, request, &mut object, old);
+    target.kind.default(&mut object);
     // `old` has the zero values too, so omitting them is not a change.
     unset_fields::add_zero_values_as_sent(target.kind.schema(), &mut object);
     if ownership == Ownership::Changes {
@@ -55,7 +57,8 @@ pub(super) fn plan_update(
     }
 
     ctx.admission.mutate(ctx, requester, Operation::Update, target, &mut object, Some(old))?;
-    defaults.apply_after_admission(&mut object);
+    // Again, because the spec may equal the stored one only with what a webhook adds.
+    keep_stored_defaults(view, request, &mut object, old);
     drop_duplicate_owners(&mut object, options);
     // Again, because a webhook may have replaced parts of the object.
     unset_fields::add_zero_values(target.kind.schema(), &mut object);
@@ -66,7 +69,7 @@ pub(super) fn plan_update(
     let main = Target { subresource: None, ..target.clone() };
     let reserved = allocator::allocate(view, ctx.config, &main, Some(old), &mut object, ctx.request_time)?;
 
-    validate_change(view, request, &object, old)?;
+    validate_change(request, &object, old)?;
     if ownership == Ownership::Applied {
         object = prune_applied(target, object)?;
     }
@@ -111,8 +114,8 @@ fn check_sent_identity(target: &Target, object: &Value, current: &Object) -> Res
 }
 
 /// Validates the new object, and its difference from the old one.
-fn validate_change(view: &View, request: WriteRequest<'_>, object: &Value, old: &Value) -> Result<(), Status> {
-    let WriteRequest { caller, target, options } = request;
+fn validate_change(request: WriteRequest<'_>, object: &Value, old: &Value) -> Result<(), Status> {
+    let WriteRequest { caller, target, .. } = request;
     let info = target.info();
     let subresource = changed_subresource(target);
 
@@ -121,12 +124,15 @@ fn validate_change(view: &View, request: WriteRequest<'_>, object: &Value, old: 
     let mut causes = meta_validation::validate(object, info);
     causes.extend(object_errors);
     if !causes.is_empty() {
-        // Ratcheting: an object stored before a rule became stricter must still be able to update its status and be
+        // Ratcheting: an object stored before a rule became stricter must still be able to change its other fields and be
         // deleted.
         let mut existing = meta_validation::validate(old, info);
         existing.extend(target.kind.tolerated_causes(old));
         let existing: HashSet<_> = existing.iter().map(|cause| (&cause.field, &cause.message)).collect();
-        causes.retain(|cause| !existing.contains(&(&cause.field, &cause.message)));
+
+        let tolerated = causes.extract_if(.., |cause| existing.contains(&(&cause.field, &cause.message)));
+        let tolerated: Vec<Cause> = tolerated.collect();
+        warn_of_invalid_template(request, object, old, &tolerated);
     }
 
     if !update_errors.is_empty() {
@@ -140,9 +146,20 @@ fn validate_change(view: &View, request: WriteRequest<'_>, object: &Value, old: 
         causes.extend(target.kind.validate_client_update(object, old, subresource));
     }
 
-    waive_new_rules(view, caller, None, &mut causes, &options.warnings);
-
     if causes.is_empty() { Ok(()) } else { Err(Status::invalid(info.group, info.kind, &target.name, causes)) }
+}
+
+/// An update may keep the errors of a stored template, but what a controller creates from it is validated in full. Without a
+/// warning, the author of a rollout or of a scale-up would learn that only from Events.
+fn warn_of_invalid_template(request: WriteRequest<'_>, object: &Value, old: &Value, tolerated: &[Cause]) {
+    let Some(path) = template::path(request.target.info()) else { return };
+    if meta::generation(object) == meta::generation(old) {
+        return;
+    }
+
+    for Cause { field, message, .. } in tolerated.iter().filter(|cause| cause.field.starts_with(path)) {
+        request.options.warnings.add(format!("{field}: {message}; correct this, or new pods may be rejected"));
+    }
 }
 
 /// Plans the transaction that stores a changed object. A terminating object without finalizers or a grace period is

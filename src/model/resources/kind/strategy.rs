@@ -143,7 +143,7 @@ pub trait Strategy: Send + Sync + 'static {
         ChangeCauses { object: self.validate(object), update: self.validate_update(object, old, subresource) }
     }
 
-    /// Rules of an update that bind only clients. raftsman's own controllers, of earlier releases too, may break them.
+    /// Rules of an update that bind only clients. raftsman's own controllers and nodes may break them.
     fn validate_client_update(&self, _object: &Value, _old: &Value, _subresource: Option<Subresource>) -> Vec<Cause> {
         Vec::new()
     }

@@ -4,6 +4,7 @@ use crate::kind::{
     CacheKey, ChangeCauses, Column, Decoded, DeletionGrace, KindInfo, RequestTime, Schema, Strategy, Subresource,
     server_metadata, validate_cached,
 };
+use crate::kinds::pod;
 use crate::meta_validation;
 use crate::registry;
 use k8s_openapi::schemars::JsonSchema;
@@ -255,6 +256,7 @@ impl<K: Kind> Strategy for Typed<K> {
     }
 
     fn prepare_create(&self, object: &mut Value, time: &RequestTime) {
+        pod::drop_disabled_fields(&K::INFO, object, &Value::Null);
         server_metadata::initialize(object, time);
         if K::INFO.has_subresource(Subresource::Status) && !K::CREATES_STATUS {
             remove(object, "status");
@@ -281,6 +283,9 @@ impl<K: Kind> Strategy for Typed<K> {
     }
 
     fn prepare_update(&self, object: &mut Value, old: &Value, subresource: Option<Subresource>) {
+        if subresource != Some(Subresource::Status) {
+            pod::drop_disabled_fields(&K::INFO, object, old);
+        }
         if subresource == Some(Subresource::EphemeralContainers) {
             let new = std::mem::replace(object, old.clone());
             for path in ["metadata.managedFields", "metadata.resourceVersion", "spec.ephemeralContainers"] {

@@ -1,6 +1,5 @@
 //! Field validators shared by many kinds.
 
-use crate::kinds::pod::new_rules;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use raftsman_apimachinery::cause::invalid_each;
 use raftsman_apimachinery::format;
@@ -127,7 +126,7 @@ pub fn conditions(path: &str, conditions: Option<&[Condition]>) -> Vec<Cause> {
             causes.push(Cause::invalid(at("observedGeneration"), generation, detail));
         }
         if condition.last_transition_time.0.as_second() == ZERO_TIME_SECONDS {
-            causes.push(new_rules::mark(Cause::required(at("lastTransitionTime"), "")));
+            causes.push(Cause::required(at("lastTransitionTime"), ""));
         }
 
         if condition.reason.is_empty() {

@@ -52,7 +52,7 @@ mod service_cidr;
 mod signing_request;
 mod stateful_set;
 mod storage_class;
-mod template;
+pub mod template;
 mod trust_bundle;
 mod unimplemented;
 mod volume;

@@ -17,7 +17,7 @@ use k8s_openapi::api::core::v1 as core;
 use raftsman_apimachinery::cause::invalid_each;
 use raftsman_apimachinery::format;
 use raftsman_apimachinery::status::Cause;
-use raftsman_apimachinery::value::{At, copy, list_mut, set, set_default};
+use raftsman_apimachinery::value::{At, list_mut, set, set_default};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -88,18 +88,6 @@ impl Kind for StatefulSet {
 
     fn prepare_create(object: &mut Value) {
         set(object, "status", json!({ "replicas": 0, "availableReplicas": 0 }));
-    }
-
-    /// Earlier releases replaced a claim template's status, so a stored set must still accept the one in its manifest.
-    fn prepare_update(object: &mut Value, old: &Value, _: Option<Subresource>) {
-        let default_status = json!({ "phase": "Pending" });
-        let templates = list_mut(object, "spec.volumeClaimTemplates");
-
-        for (template, old_template) in templates.iter_mut().zip(old.list("spec.volumeClaimTemplates")) {
-            if *old_template.at("status") == default_status {
-                copy(template, old_template, "status");
-            }
-        }
     }
 
     fn validate(object: &apps::StatefulSet) -> Vec<Cause> {

@@ -5,6 +5,7 @@
 //! - `pkg/apis/apps/validation/validation.go`
 //! - `staging/src/k8s.io/apimachinery/pkg/apis/meta/v1/validation/validation.go`
 
+use crate::kind::KindInfo;
 use crate::kinds::pod;
 use k8s_openapi::api::core::v1::PodTemplateSpec;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
@@ -15,6 +16,18 @@ use raftsman_apimachinery::selector::Selector;
 use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::value::{At, at_mut};
 use serde_json::{Value, json};
+
+/// The path of a kind's pod template, if it has one.
+pub fn path(info: &KindInfo) -> Option<&'static str> {
+    match (info.group, info.plural) {
+        ("", "podtemplates") => Some("template"),
+        ("batch", "cronjobs") => Some("spec.jobTemplate.spec.template"),
+        ("", "replicationcontrollers")
+        | ("batch", "jobs")
+        | ("apps", "daemonsets" | "deployments" | "replicasets" | "statefulsets") => Some("spec.template"),
+        _ => None,
+    }
+}
 
 /// Applies defaults to `spec.template.spec`.
 pub fn default_template(object: &mut Value) {

@@ -78,7 +78,7 @@ fn undeclared_field_beside_declared_ones_is_owned_like_a_map_entry() {
 }
 
 #[test]
-fn undeclared_field_recorded_by_an_earlier_release_lasts_as_long_as_its_owner() {
+fn undeclared_field_with_only_its_content_recorded_lasts_as_long_as_its_owner() {
     let properties = json!({ "declared": { "type": "string" } });
     let kind = kind_with_spec(
         &json!({ "type": "object", "properties": properties, "x-kubernetes-preserve-unknown-fields": true }),

@@ -105,7 +105,7 @@ fn is_abandoned(
         Some(node) if parent.declares(name) => {
             has_paths(node, value) && !owned.is_some_and(|owned| keeps_paths(node, value, owned))
         }
-        // Of an undeclared field beside declared ones, earlier releases recorded only the content.
+        // Of an undeclared field beside declared ones, a stored entry may list only the content.
         _ if parent.is_struct() => owned.is_none(),
         _ => last.is_member() && !owned.is_some_and(Subtree::is_member),
     }

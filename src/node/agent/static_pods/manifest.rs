@@ -1,4 +1,4 @@
-//! Pure conversion of a static pod manifest into the pod that the node runs.
+//! Conversion of a static pod manifest into the pod that the node runs.
 //!
 //! Mirrors Kubernetes' `pkg/kubelet/config/common.go`.
 
@@ -7,10 +7,10 @@ use raftsman_apimachinery::value::{At, set};
 use raftsman_apimachinery::yaml;
 use raftsman_node_objects::cache::api_references;
 use raftsman_node_objects::pod::SOURCE_ANNOTATION;
-use raftsman_resources::kinds::pod::{add_earlier_defaults, new_rules};
 use raftsman_resources::registry;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
+use std::collections::BTreeSet;
 
 /// Identifies the manifest of a static pod.
 pub const HASH_ANNOTATION: &str = "kubernetes.io/config.hash";
@@ -22,23 +22,29 @@ pub enum Origin {
     Url(String),
 }
 
+/// The UIDs of the pods that the runtime had when the agent started.
+pub type ExistingPods = BTreeSet<String>;
+
 /// Parses a YAML or JSON manifest into this node's pods. A file holds one pod; a URL may serve a list.
+///
+/// A pod that is among the `existing` ones is not rejected by validation. An agent accepted its manifest before, and a rule
+/// that has become stricter is no order to stop it.
 ///
 /// # Errors
 ///
 /// A user-facing message that says why the manifest is invalid.
-pub fn parse_manifest(text: &str, origin: &Origin, node: &str) -> Result<Vec<Pod>, String> {
+pub fn parse_manifest(text: &str, origin: &Origin, node: &str, existing: &ExistingPods) -> Result<Vec<Pod>, String> {
     let value = yaml::read(text).map_err(|error| error.to_string())?;
     match (value.text("kind"), origin) {
         ("PodList", Origin::Url(_)) => {
-            value.list("items").iter().map(|item| build_pod(item.clone(), origin, node)).collect()
+            value.list("items").iter().map(|item| build_pod(item.clone(), origin, node, existing)).collect()
         }
-        ("Pod" | "", _) => Ok(vec![build_pod(value, origin, node)?]),
+        ("Pod" | "", _) => Ok(vec![build_pod(value, origin, node, existing)?]),
         (other, _) => Err(format!("expected kind Pod, found {other:?}")),
     }
 }
 
-fn build_pod(mut pod: Value, origin: &Origin, node: &str) -> Result<Pod, String> {
+fn build_pod(mut pod: Value, origin: &Origin, node: &str, existing: &ExistingPods) -> Result<Pod, String> {
     let strategy = registry::by_kind("", "v1", "Pod").ok_or("kind Pod is not registered")?;
     let name = pod.text("metadata.name").to_owned();
     if name.is_empty() {
@@ -71,14 +77,18 @@ fn build_pod(mut pod: Value, origin: &Origin, node: &str) -> Result<Pod, String>
         set(&mut pod, "spec.tolerations", Value::Array(tolerations));
     }
 
-    // A manifest that ran under release 0.1 must keep running.
-    if let Some(spec) = pod.get_mut("spec") {
-        add_earlier_defaults(spec);
-    }
     strategy.default(&mut pod);
 
-    if let Some(cause) = strategy.validate(&pod).into_iter().find(|cause| !new_rules::is_marked(cause)) {
-        return Err(format!("{}: {}", cause.field, cause.message));
+    if let Some(cause) = strategy.validate(&pod).into_iter().next() {
+        let error = format!("{}: {}", cause.field, cause.message);
+        if !existing.contains(&uid) {
+            return Err(error);
+        }
+        tracing::warn!(
+            pod = name,
+            error,
+            "invalid static pod manifest; the pod runs on, but will not start after a reboot"
+        );
     }
 
     set(&mut pod, "metadata.uid", uid);

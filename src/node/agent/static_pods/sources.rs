@@ -1,6 +1,6 @@
 //! Watches the static pod sources and reloads manifests when they change.
 
-use super::manifest::{Origin, parse_manifest};
+use super::manifest::{ExistingPods, Origin, parse_manifest};
 use crate::probe::{DownloadError, download};
 use crate::stream::SyncEvent;
 use k8s_openapi::api::core::v1::Pod;
@@ -58,6 +58,7 @@ pub struct Sources {
     /// Holds the URL's last valid response, for an agent that starts while the URL is unreachable.
     pub cache: PathBuf,
     pub node: String,
+    pub existing: ExistingPods,
 }
 
 impl Sources {
@@ -66,7 +67,7 @@ impl Sources {
         let files = self.directory.as_ref().and_then(|directory| self.read_directory(directory, &Manifests::new()));
         let url = self.url.as_ref().and_then(|url| {
             let text = std::fs::read_to_string(&self.cache).ok()?;
-            parse_manifest(&text, &Origin::Url(url.clone()), &self.node).ok()
+            self.parse(&text, &Origin::Url(url.clone())).ok()
         });
         StaticPods { files: files.unwrap_or_default(), url: url.unwrap_or_default() }
     }
@@ -127,9 +128,14 @@ impl Sources {
         tokio::join!(files, url);
     }
 
+    fn parse(&self, text: &str, origin: &Origin) -> Result<Vec<Pod>, String> {
+        parse_manifest(text, origin, &self.node, &self.existing)
+    }
+
     async fn fetch(&self, url: &str) -> Result<Vec<Pod>, FetchError> {
         let text = tokio::time::timeout(CHECK_INTERVAL, download(url)).await.map_err(|_| FetchError::Timeout)??;
-        let pods = parse_manifest(&text, &Origin::Url(url.to_owned()), &self.node)
+        let pods = self
+            .parse(&text, &Origin::Url(url.to_owned()))
             .map_err(|message| FetchError::InvalidManifest { message })?;
 
         if let Err(error) = write_cache(&self.cache, &text) {
@@ -157,7 +163,7 @@ impl Sources {
             let location = path.display().to_string();
             let bytes = std::fs::read(&path).map_err(|error| error.to_string());
             let text = bytes.and_then(|bytes| decode_text(&bytes).map_err(|error| error.to_string()));
-            let declared = text.and_then(|text| parse_manifest(&text, &Origin::File(location.clone()), &self.node));
+            let declared = text.and_then(|text| self.parse(&text, &Origin::File(location.clone())));
 
             let same = |a: &Pod, b: &Pod| {
                 (&a.metadata.namespace, &a.metadata.name) == (&b.metadata.namespace, &b.metadata.name)

@@ -1,6 +1,8 @@
 //! Tests for parsing static pod manifests and reading their sources.
 
-use super::manifest::{HASH_ANNOTATION, Origin, parse_manifest};
+use super::Sources;
+use super::manifest::{ExistingPods, HASH_ANNOTATION, Origin};
+use k8s_openapi::api::core::v1::Pod;
 use raftsman_node_objects::pod::MIRROR_ANNOTATION;
 
 const WEB: &str =
@@ -8,6 +10,14 @@ const WEB: &str =
 
 fn file(path: &str) -> Origin {
     Origin::File(path.to_owned())
+}
+
+fn parse_manifest(text: &str, origin: &Origin, node: &str) -> Result<Vec<Pod>, String> {
+    super::manifest::parse_manifest(text, origin, node, &ExistingPods::new())
+}
+
+fn sources(dir: &std::path::Path) -> Sources {
+    Sources { directory: None, url: None, cache: dir.join(".kept"), node: "n1".into(), existing: ExistingPods::new() }
 }
 
 #[test]
@@ -71,7 +81,7 @@ async fn url_pods_are_cached_across_restarts() {
     let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/pods", server.local_addr().unwrap());
     let dir = tempfile::tempdir().unwrap();
-    let sources = super::Sources { directory: None, url: Some(url), cache: dir.path().join("kept"), node: "n1".into() };
+    let sources = Sources { url: Some(url), ..sources(dir.path()) };
 
     let (sender, mut events) = tokio::sync::mpsc::unbounded_channel();
     let task = tokio::spawn(sources.clone().run(sources.load(), sender));
@@ -94,7 +104,7 @@ async fn url_pods_are_cached_across_restarts() {
 #[test]
 fn a_typo_in_a_manifest_keeps_its_pod_and_deleting_the_file_does_not() {
     let dir = tempfile::tempdir().unwrap();
-    let sources = super::Sources { directory: None, url: None, cache: dir.path().join(".kept"), node: "n1".into() };
+    let sources = sources(dir.path());
     let path = dir.path().join("web.yaml");
 
     std::fs::write(&path, WEB).unwrap();
@@ -108,4 +118,19 @@ fn a_typo_in_a_manifest_keeps_its_pod_and_deleting_the_file_does_not() {
 
     std::fs::remove_file(&path).unwrap();
     assert!(sources.read_directory(dir.path(), &good).unwrap().is_empty());
+}
+
+#[test]
+fn an_invalid_manifest_keeps_the_pod_that_exists_and_starts_no_other() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut sources = Sources { directory: Some(dir.path().to_owned()), ..sources(dir.path()) };
+
+    let constraint = "  topologySpreadConstraints: [{topologyKey: zone, whenUnsatisfiable: DoNotSchedule}]\n";
+    let manifest = format!("{}{constraint}", WEB.replace("name: web", "name: web, uid: u1"));
+    std::fs::write(dir.path().join("web.yaml"), manifest).unwrap();
+
+    for (existing, expected) in [("u2", 0), ("u1", 1)] {
+        sources.existing = ExistingPods::from([existing.to_owned()]);
+        assert_eq!(sources.load().pods().len(), expected, "{existing}");
+    }
 }

@@ -5,6 +5,7 @@ mod verbs;
 
 use super::context::{PlanInputs, WriteContext};
 use super::executor::Executor;
+use super::migration::TemplateMigration;
 use super::plan::{Plan, WriteResult};
 use super::stored_target::stored_target;
 use super::template::TemplateCache;
@@ -50,6 +51,7 @@ pub struct Api {
     admission: AdmissionChain,
     served: ServedKinds,
     templates: TemplateCache,
+    migration: TemplateMigration,
     executor: Executor,
     converter: VersionConverter,
     metrics: Metrics,
@@ -89,6 +91,7 @@ impl Api {
             admission,
             served: ServedKinds::default(),
             templates: TemplateCache::default(),
+            migration: TemplateMigration::default(),
             executor,
             converter: VersionConverter::new(webhook_client),
             metrics: Metrics::default(),
@@ -117,6 +120,15 @@ impl Api {
     pub fn stored_target(&self, key: &Key) -> Result<Target, Status> {
         let view = self.store.view();
         stored_target(&view, &self.kinds(&view), key)
+    }
+
+    /// Migrates the stored pod templates, unless that has been done. Otherwise the first write to a workload does it.
+    ///
+    /// # Errors
+    ///
+    /// Store errors, and 503 if a workload keeps changing. It is safe to retry.
+    pub async fn migrate_templates(&self) -> Result<(), Status> {
+        self.migration.complete(&*self.store).await
     }
 
     pub(crate) fn access(&self) -> &Access {

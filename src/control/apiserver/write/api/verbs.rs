@@ -32,6 +32,8 @@ impl Api {
         json: Value,
         options: &WriteOptions,
     ) -> Result<Arc<Object>, Status> {
+        self.migration.before_write(&*self.store, target).await?;
+
         let request = WriteRequest { caller, target, options };
         let namespace = &target.namespace;
 
@@ -75,6 +77,8 @@ impl Api {
         json: Value,
         options: &WriteOptions,
     ) -> Result<(Arc<Object>, bool), Status> {
+        self.migration.before_write(&*self.store, target).await?;
+
         let mut replace = Replace::new(WriteRequest { caller, target, options }, json)?;
         let written = self.execute(caller, &target.namespace, options.dry_run, |ctx| replace.plan(ctx)).await?;
 
@@ -94,6 +98,8 @@ impl Api {
         target: &Target,
         change: impl FnMut(&Value) -> Option<Value>,
     ) -> Result<Arc<Object>, Status> {
+        self.migration.before_write(&*self.store, target).await?;
+
         let options = WriteOptions::default();
         let mut modify = Modify::new(WriteRequest { caller, target, options: &options }, change);
         let written = self.execute(caller, &target.namespace, options.dry_run, |ctx| modify.plan(ctx)).await?;
@@ -113,6 +119,8 @@ impl Api {
         target: &Target,
         change: impl FnMut(&Value) -> Option<Value>,
     ) -> Result<Arc<Object>, Status> {
+        self.migration.before_write(&*self.store, target).await?;
+
         let options = WriteOptions::default();
         let mut modify = Modify::new(WriteRequest { caller, target, options: &options }, change);
         let written = self.execute(caller, &target.namespace, options.dry_run, |ctx| modify.plan_abridged(ctx)).await?;
@@ -133,6 +141,8 @@ impl Api {
         body: &Value,
         options: &WriteOptions,
     ) -> Result<Arc<Object>, Status> {
+        self.migration.before_write(&*self.store, target).await?;
+
         let request = WriteRequest { caller, target, options };
         let written = self
             .execute(caller, &target.namespace, options.dry_run, |ctx| plan_patch(ctx, request, kind, body))
@@ -154,6 +164,8 @@ impl Api {
         config: &Value,
         options: &WriteOptions,
     ) -> Result<(Arc<Object>, bool), Status> {
+        self.migration.before_write(&*self.store, target).await?;
+
         let mut apply = Apply::new(WriteRequest { caller, target, options }, config)?;
         let written = self.execute(caller, &target.namespace, options.dry_run, |ctx| apply.plan(ctx)).await?;
 

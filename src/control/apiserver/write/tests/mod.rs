@@ -4,4 +4,5 @@ mod limits;
 mod quota;
 mod served_form;
 mod shortcuts;
+mod stored_invalid;
 mod write;

@@ -464,7 +464,7 @@ async fn zero_values_do_not_count_as_a_change() {
     let created = f.create("pods", json.clone()).await.unwrap();
     assert!(!value(&created).has("spec.hostNetwork"));
 
-    // Store it as an earlier version did.
+    // A stored object may have zero values that decoding drops.
     let p = target("pods", "p");
     let mut older = value(&created);
     older["spec"]["hostNetwork"] = false.into();

@@ -8,7 +8,6 @@ use super::{MAX_CONFIGS, MAX_REQUESTS, MAX_SELECTORS, names, validate_items, val
 use crate::kinds::check::{maybe_one_of, one_of, subdomain, text};
 use crate::kinds::csi::validate_driver_name;
 use crate::kinds::expressions;
-use crate::kinds::pod::new_rules;
 use k8s_openapi::api::resource::v1 as resource;
 use raftsman_apimachinery::cause::invalid_each;
 use raftsman_apimachinery::format;
@@ -246,13 +245,7 @@ pub fn validate_selector(selector: &resource::DeviceSelector, path: &str) -> Vec
             // An attribute has type `dyn` and may be a boolean.
             let result_types = ["bool", "dyn"];
             let at = format!("{path}.cel.expression");
-            let check =
-                |environment: Environment<'_>| expressions::check(&environment, &cel.expression, &result_types, &at);
-            let Some(cause) = check(Environment::for_typed_devices()) else { return Vec::new() };
-
-            // Release 0.1 did not check the type of `device`, and its templates must still yield claims.
-            let was_accepted = check(Environment::for_devices()).is_none();
-            vec![if was_accepted { new_rules::mark(cause) } else { cause }]
+            Vec::from_iter(expressions::check(&Environment::for_typed_devices(), &cel.expression, &result_types, &at))
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Limits on a Job spec that earlier releases did not enforce.
+//! Limits on the sizes in a Job spec.
 //!
 //! Mirrors Kubernetes' `pkg/apis/batch/validation/validation.go`.
 

@@ -3,7 +3,6 @@
 //! Mirrors Kubernetes' `pkg/apis/batch/validation/validation.go`.
 
 use super::{NAME_LABELS, UID_LABELS, limits, policies};
-use crate::kinds::pod::new_rules;
 use crate::kinds::template::{label_selector, nonnegative, validate_pod_template};
 use k8s_openapi::api::batch::v1::{Job, JobSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
@@ -51,7 +50,7 @@ pub(in crate::kinds) fn spec(spec: &JobSpec) -> Vec<Cause> {
     }
 
     causes.extend(validate_completion_mode(spec));
-    causes.extend(new_rules::mark_all(limits::validate(spec)));
+    causes.extend(limits::validate(spec));
     causes.extend(policies::validate_failure_policy(spec));
     causes.extend(policies::validate_success_policy(spec));
     causes.extend(policies::validate_replacement_policy(spec));
@@ -101,10 +100,7 @@ fn validate_selector(job: &Job, spec: &JobSpec) -> Vec<Cause> {
         if labels.get(key).map(String::as_str) != Some(value) {
             let detail = format!("must be '{value}'");
             let actual = labels.get(key).cloned().unwrap_or_default();
-            let cause = Cause::invalid(format!("spec.template.metadata.labels[{key}]"), actual, detail);
-
-            // Earlier releases checked only the prefixed labels.
-            causes.push(if key.contains('/') { cause } else { new_rules::mark(cause) });
+            causes.push(Cause::invalid(format!("spec.template.metadata.labels[{key}]"), actual, detail));
         }
     }
 

@@ -3,7 +3,6 @@
 //! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use super::label_keys;
-use super::new_rules::mark_all;
 use crate::kinds::template::label_selector;
 use k8s_openapi::api::core::v1::{
     Affinity, NodeAffinity, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, PodAffinityTerm,
@@ -173,5 +172,5 @@ fn validate_field_requirement(requirement: &NodeSelectorRequirement, path: &str)
 
 fn validate_values(requirement: &NodeSelectorRequirement, check: fn(&str) -> Vec<String>, path: &str) -> Vec<Cause> {
     let values = requirement.values.iter().flatten().enumerate();
-    mark_all(values.flat_map(|(index, value)| invalid_each(&format!("{path}.values[{index}]"), value, check(value))))
+    values.flat_map(|(index, value)| invalid_each(&format!("{path}.values[{index}]"), value, check(value))).collect()
 }

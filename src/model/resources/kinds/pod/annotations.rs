@@ -3,7 +3,6 @@
 //! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use super::container::{self, PodContainer};
-use super::new_rules::{mark, mark_all};
 use super::volume::validate_local_path;
 use super::{app_armor, scheduling};
 use crate::kinds::check::text;
@@ -27,30 +26,29 @@ pub fn validate(annotations: &Annotations, spec: &PodSpec, path: &str) -> Vec<Ca
         && text(&spec.node_name).is_empty()
     {
         let detail = "must set spec.nodeName if mirror pod annotation is set";
-        causes.push(mark(Cause::invalid(format!("{path}[{MIRROR}]"), value.as_str(), detail)));
+        causes.push(Cause::invalid(format!("{path}[{MIRROR}]"), value.as_str(), detail));
     }
 
     if let Some(cost) = annotations.get(DELETION_COST) {
         causes.extend(validate_deletion_cost(cost, &format!("{path}[{DELETION_COST}]")));
     }
     if let Some(json) = annotations.get(TOLERATIONS).filter(|json| !json.is_empty()) {
-        causes.extend(mark_all(validate_tolerations(json, path)));
+        causes.extend(validate_tolerations(json, path));
     }
 
     for (key, profile) in annotations {
         if key == POD_SECCOMP || key.starts_with(CONTAINER_SECCOMP_PREFIX) {
-            causes.extend(mark_all(validate_seccomp_profile(profile, &format!("{path}.{key}"))));
+            causes.extend(validate_seccomp_profile(profile, &format!("{path}.{key}")));
         }
     }
     causes
 }
 
 fn validate_deletion_cost(cost: &str, path: &str) -> Option<Cause> {
-    let cause = Cause::invalid(path, cost, "must be a 32bit integer");
-    if cost.parse::<i32>().is_err() {
-        return Some(cause);
-    }
-    (cost != "0" && cost.starts_with(['+', '0'])).then(|| mark(cause))
+    let is_canonical = cost == "0" || !cost.starts_with(['+', '0']);
+    let is_valid = is_canonical && cost.parse::<i32>().is_ok();
+
+    (!is_valid).then(|| Cause::invalid(path, cost, "must be a 32bit integer"))
 }
 
 fn validate_tolerations(json: &str, path: &str) -> Vec<Cause> {
@@ -81,7 +79,7 @@ pub fn validate_profiles_match(annotations: &Annotations, spec: &PodSpec, path: 
         let profile = container.security_context.as_ref().and_then(|context| context.seccomp_profile.as_ref());
         causes.extend(mismatched_seccomp_field(annotation, profile, path));
     }
-    mark_all(causes)
+    causes
 }
 
 fn mismatched_seccomp_field(

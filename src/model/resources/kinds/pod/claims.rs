@@ -4,7 +4,6 @@
 
 use super::annotations::MIRROR;
 use super::container::PodContainer;
-use super::new_rules::in_place_of;
 use super::os;
 use super::update::WHOLE_POD;
 use crate::kinds::check::{self, text};
@@ -38,7 +37,7 @@ pub fn validate(containers: &[PodContainer<'_>], spec: &PodSpec, pod: Option<&Ob
 
     let is_mirror = pod.and_then(|pod| pod.annotations.as_ref()).is_some_and(|all| all.contains_key(MIRROR));
     if is_mirror && spec.resource_claims.is_some() {
-        causes = vec![in_place_of(&causes, Cause::forbidden(WHOLE_POD, "static pods do not support resource claims"))];
+        causes = vec![Cause::forbidden(WHOLE_POD, "static pods do not support resource claims")];
     }
 
     for PodContainer { container, path, .. } in containers {

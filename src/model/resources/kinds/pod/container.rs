@@ -2,7 +2,6 @@
 //!
 //! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
-use super::new_rules::mark;
 use super::volume::Volumes;
 use super::{env, mount, probe, resize, resources, restart, security};
 use crate::kinds::check::{self, maybe_one_of, one_of, text};
@@ -183,7 +182,7 @@ fn validate_init(container: &Container, path: &str) -> Vec<Cause> {
         if policy.restart_policy == "RestartContainer" {
             let at = format!("{path}.resizePolicy[{index}].restartPolicy");
             let detail = "must not be set to 'RestartContainer' for non-sidecar initContainers";
-            causes.push(mark(Cause::invalid(at, "RestartContainer", detail)));
+            causes.push(Cause::invalid(at, "RestartContainer", detail));
         }
     }
     causes

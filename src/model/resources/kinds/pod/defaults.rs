@@ -1,11 +1,11 @@
 //! Defaults of pods and pod templates.
 //!
-//! They include the zero values that Go writes for omitted fields, because the write path must keep both out of stored
-//! templates in the same way.
+//! They include the zero values that Go writes for omitted fields. Controllers compare templates, so a change of either needs a
+//! migration of the stored ones.
 //!
 //! Mirrors Kubernetes' `pkg/apis/core/v1/defaults.go`.
 
-use super::image::{default_pull_policy, earlier_pull_policy};
+use super::image::default_pull_policy;
 use super::resources::{is_cpu_or_memory, is_huge_pages};
 use super::status;
 use crate::kinds::resource_list::round_up_to_millis;
@@ -55,31 +55,8 @@ fn drop_obsolete_annotations(pod: &mut Value) {
     }
 }
 
-/// Applies the defaults of release 0.1 that Kubernetes does not have, or that have another value there. Call it before
-/// [`default_spec`].
-pub fn add_earlier_defaults(spec: &mut Value) {
-    default_host_ports(spec);
-    default_max_skews(spec);
-
-    for list in CONTAINER_LISTS {
-        for container in list_mut(spec, list).iter_mut().filter(|container| !container.has("imagePullPolicy")) {
-            let policy = earlier_pull_policy(container.text("image"));
-            if policy != default_pull_policy(container.text("image")) {
-                set(container, "imagePullPolicy", policy);
-            }
-        }
-    }
-}
-
-/// The default of release 0.1. Kubernetes requires the field.
-pub fn default_max_skews(spec: &mut Value) {
-    for constraint in list_mut(spec, "topologySpreadConstraints") {
-        set_default(constraint, "maxSkew", 1);
-    }
-}
-
 /// On the host's network, every container port is a host port.
-pub fn default_host_ports(spec: &mut Value) {
+fn default_host_ports(spec: &mut Value) {
     if !spec.flag("hostNetwork") {
         return;
     }

@@ -2,14 +2,28 @@
 //!
 //! Mirrors Kubernetes' `pkg/api/pod/util.go`.
 
-use raftsman_apimachinery::value::{At, list_mut, remove};
+use crate::kind::KindInfo;
+use crate::kinds::template;
+use raftsman_apimachinery::value::{At, at_mut, list_mut, remove};
 use serde_json::{Map, Value};
 
 const CONTAINER_LISTS: [&str; 3] = ["initContainers", "containers", "ephemeralContainers"];
 const STATUS_LISTS: [&str; 3] = ["initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses"];
 
-/// Drops the disabled fields of the spec of a pod or template. `old` is null on create.
-pub fn drop_from_spec(spec: &mut Value, old: &Value) {
+/// Drops the disabled fields of a pod's spec, or of an object's pod template. `old` is null on create.
+pub fn drop_from_object(info: &KindInfo, object: &mut Value, old: &Value) {
+    let (pod, old_pod) = match template::path(info) {
+        Some(path) => (at_mut(object, path), old.at(path)),
+        None if (info.group, info.plural) == ("", "pods") => (Some(object), old),
+        None => return,
+    };
+
+    if let Some(spec) = pod.and_then(|pod| pod.get_mut("spec")) {
+        drop_from_spec(spec, old_pod.at("spec"));
+    }
+}
+
+fn drop_from_spec(spec: &mut Value, old: &Value) {
     if !old.has("schedulingGroup") {
         remove(spec, "schedulingGroup");
     }

@@ -2,7 +2,6 @@
 //!
 //! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
-use super::new_rules::{mark, mark_all};
 use crate::kinds::check::text;
 use k8s_openapi::api::core::v1::{ObjectFieldSelector, ResourceFieldSelector};
 use raftsman_apimachinery::cause::invalid_each;
@@ -61,9 +60,9 @@ fn validate_field(selector: &ObjectFieldSelector, path: &str, supported: &[&str]
     let version = text(&selector.api_version);
     if !matches!(version, "" | "v1") {
         let detail = format!("error converting fieldPath: unsupported pod version: {version}");
-        return vec![mark(Cause::invalid(at, field_path, detail))];
+        return vec![Cause::invalid(at, field_path, detail)];
     }
-    mark_all(key.iter().flat_map(|key| invalid_each(path, key, format::qualified_name(key))))
+    key.iter().flat_map(|key| invalid_each(path, key, format::qualified_name(key))).collect()
 }
 
 pub fn validate_env_resource(selector: &ResourceFieldSelector, path: &str) -> Vec<Cause> {

@@ -2,7 +2,6 @@
 //!
 //! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
-use super::new_rules::{mark_all, mark_if_empty};
 use crate::kinds::check::{one_of, text};
 use k8s_openapi::api::core::v1::PodSpec;
 use raftsman_apimachinery::cause::invalid_each;
@@ -27,7 +26,7 @@ pub fn validate(spec: &PodSpec, path: &str) -> Vec<Cause> {
         }
     }
     if let Some(name) = &spec.hostname_override {
-        causes.extend(mark_if_empty(name, validate_override(name, spec, &format!("{path}.hostnameOverride"))));
+        causes.extend(validate_override(name, spec, &format!("{path}.hostnameOverride")));
     }
 
     for (index, alias) in spec.host_aliases.iter().flatten().enumerate() {
@@ -43,8 +42,7 @@ pub fn validate(spec: &PodSpec, path: &str) -> Vec<Cause> {
 
 /// Validates an IP address, which must not be an IPv4-mapped IPv6 address.
 pub(super) fn validate_ip(address: &str, path: &str) -> Vec<Cause> {
-    let causes = invalid_each(path, address, format::strict_ip(address));
-    if format::ip(address).is_empty() { mark_all(causes) } else { causes }
+    invalid_each(path, address, format::strict_ip(address))
 }
 
 fn validate_override(name: &str, spec: &PodSpec, path: &str) -> Vec<Cause> {
@@ -115,11 +113,16 @@ fn validate_searches(searches: &[String], path: &str) -> Vec<Cause> {
 fn validate_search_domain(search: &str, path: &str) -> Vec<Cause> {
     let domain = search.strip_suffix('.').unwrap_or(search);
 
-    let errors = format::dns_subdomain(&domain.replace('_', "a").to_lowercase());
-    if !errors.is_empty() {
-        return invalid_each(path, search, errors);
-    }
+    let labels: Vec<String> = domain.split('.').map(without_underscores).collect();
+    invalid_each(path, search, format::dns_subdomain(&labels.join(".")))
+}
 
-    let labels: Vec<&str> = domain.split('.').map(|label| label.strip_prefix('_').unwrap_or(label)).collect();
-    mark_all(invalid_each(path, search, format::dns_subdomain(&labels.join(".").replace('_', "-"))))
+/// A label of the same length that is valid if `label` is, with its underscores.
+fn without_underscores(label: &str) -> String {
+    match label.strip_prefix('_') {
+        Some(rest) if rest.starts_with(|first: char| first.is_ascii_alphanumeric()) => {
+            format!("a{}", rest.replace('_', "-"))
+        }
+        _ => label.replace('_', "-"),
+    }
 }

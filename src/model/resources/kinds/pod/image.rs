@@ -23,11 +23,6 @@ pub fn default_pull_policy(image: &str) -> &'static str {
     if is_latest(image) { "Always" } else { "IfNotPresent" }
 }
 
-/// The default of release 0.1, which did not parse the reference and ignored the tag beside a digest.
-pub fn earlier_pull_policy(image: &str) -> &'static str {
-    if !image.contains('@') && matches!(tag(image), None | Some("latest")) { "Always" } else { "IfNotPresent" }
-}
-
 fn without_digest(image: &str) -> &str {
     image.split_once('@').map_or(image, |(rest, _)| rest)
 }

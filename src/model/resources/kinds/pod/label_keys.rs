@@ -5,7 +5,6 @@
 //! - `pkg/registry/core/pod/strategy.go`
 //! - `pkg/apis/core/validation/validation.go`
 
-use super::new_rules::{mark, mark_all};
 use k8s_openapi::api::core::v1::{PodAffinityTerm, TopologySpreadConstraint};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use raftsman_apimachinery::cause::invalid_each;
@@ -66,13 +65,13 @@ pub fn validate_term(term: &PodAffinityTerm, path: &str) -> Vec<Cause> {
 
     let mut causes = validate_keys(match_keys, selector, &format!("{path}.matchLabelKeys"));
     causes.extend(validate_keys(mismatch_keys, selector, &format!("{path}.mismatchLabelKeys")));
-    causes.extend(mark_all(keys_in_selector(match_keys, selector, path)));
+    causes.extend(keys_in_selector(match_keys, selector, path));
 
     let mismatch_keys: HashSet<&String> = mismatch_keys.iter().collect();
     for (index, key) in match_keys.iter().enumerate() {
         if mismatch_keys.contains(key) {
             let detail = "exists in both matchLabelKeys and mismatchLabelKeys";
-            causes.push(mark(Cause::invalid(format!("{path}.matchLabelKeys[{index}]"), key.as_str(), detail)));
+            causes.push(Cause::invalid(format!("{path}.matchLabelKeys[{index}]"), key.as_str(), detail));
         }
     }
     causes
@@ -84,7 +83,7 @@ pub fn validate_constraint(constraint: &TopologySpreadConstraint, path: &str) ->
 
     let mut causes = validate_keys(keys, selector, &format!("{path}.matchLabelKeys"));
     causes.extend(keys_in_selector(keys, selector, path));
-    mark_all(causes)
+    causes
 }
 
 fn validate_keys(keys: &[String], selector: Option<&LabelSelector>, path: &str) -> Vec<Cause> {

@@ -20,7 +20,6 @@ mod host_names;
 mod image;
 mod label_keys;
 mod mount;
-pub mod new_rules;
 mod os;
 mod overlaps;
 mod ports;
@@ -43,8 +42,8 @@ mod volume;
 mod warnings;
 
 pub use affinity::node_selector;
-pub use defaults::{add_earlier_defaults, default_host_ports, default_max_skews, default_spec};
-pub use disabled_fields::drop_from_spec as drop_disabled_fields;
+pub use defaults::default_spec;
+pub use disabled_fields::drop_from_object as drop_disabled_fields;
 pub use resources::{name as resource_name, validate as validate_resources};
 pub use scheduling::tolerations;
 pub use upstream_warnings::annotations as annotation_warnings;
@@ -143,6 +142,18 @@ impl Kind for Pod {
 
     fn validate_update(object: &core::Pod, old: &core::Pod, subresource: Option<Subresource>) -> Vec<Cause> {
         [update::validate(object, old, subresource), app_armor::validate_update(object, old)].concat()
+    }
+
+    fn validate_client_update(object: &Value, old: &Value, subresource: Option<Subresource>) -> Vec<Cause> {
+        if subresource != Some(Subresource::Status) {
+            return Vec::new();
+        }
+
+        // A pod that cannot be decoded is reported by `validate`.
+        let (Ok(pod), Ok(old)) = (typed::<core::Pod>(object), typed::<core::Pod>(old)) else { return Vec::new() };
+        let (Some(spec), Some(status)) = (&pod.spec, &pod.status) else { return Vec::new() };
+
+        status::validate_containers(status, &old.status.unwrap_or_default(), spec)
     }
 
     fn create_warnings(object: &Value) -> Vec<String> {

@@ -2,7 +2,6 @@
 //!
 //! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
-use super::new_rules::optional_enum;
 use super::volume::{Volumes, validate_local_path};
 use crate::kinds::check::{supported, text};
 use crate::kinds::volume::validate_no_backsteps;
@@ -63,7 +62,7 @@ fn validate_options(mount: &VolumeMount, container: &Container, path: &str) -> V
     }
 
     let at = format!("{path}.recursiveReadOnly");
-    causes.extend(optional_enum(&at, &mount.recursive_read_only, &["Disabled", "Enabled", "IfPossible"]));
+    causes.extend(supported(&at, &mount.recursive_read_only, &["Disabled", "Enabled", "IfPossible"]));
     if matches!(text(&mount.recursive_read_only), "Enabled" | "IfPossible") {
         if mount.read_only != Some(true) {
             causes.push(Cause::forbidden(&at, "may only be specified when readOnly is true"));

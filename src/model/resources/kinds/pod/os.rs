@@ -4,7 +4,6 @@
 //! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use super::container::PodContainer;
-use super::new_rules::mark_all;
 use crate::kinds::check::{forbid_set, text};
 use k8s_openapi::api::core::v1::{PodSecurityContext, PodSpec, SecurityContext, WindowsSecurityContextOptions};
 use raftsman_apimachinery::cause::invalid_each;
@@ -31,16 +30,16 @@ pub fn is_windows(spec: &PodSpec) -> bool {
 pub fn validate(containers: &[PodContainer<'_>], spec: &PodSpec, path: &str) -> Vec<Cause> {
     let all_options = all_options(containers, spec, path);
 
-    let mut causes = mark_all(all_options.iter().flat_map(validate_options));
-    causes.extend(mark_all(validate_host_process(containers, spec, path)));
+    let mut causes: Vec<Cause> = all_options.iter().flat_map(validate_options).collect();
+    causes.extend(validate_host_process(containers, spec, path));
 
     match spec.os.as_ref().map(|os| os.name.as_str()) {
         None => {}
         Some("linux") => {
             let detail = "windows options cannot be set for a linux pod";
-            causes.extend(mark_all(all_options.iter().map(|options| Cause::forbidden(&options.path, detail))));
+            causes.extend(all_options.iter().map(|options| Cause::forbidden(&options.path, detail)));
         }
-        Some("windows") => causes.extend(mark_all(linux_fields(containers, spec, path))),
+        Some("windows") => causes.extend(linux_fields(containers, spec, path)),
         Some("") => causes.push(Cause::required(format!("{path}.os.name"), "")),
         Some(name) => causes.push(Cause::not_supported(format!("{path}.os"), name, &["linux", "windows"])),
     }

@@ -4,7 +4,6 @@
 
 use super::certificates::{validate_pod_certificate, validate_trust_bundle};
 use super::downward_api::{validate_file_field, validate_file_resource};
-use super::new_rules::mark;
 use super::volume::{validate_file_path, validate_items, validate_mode};
 use crate::kinds::check::{self, text};
 use k8s_openapi::api::core::v1::{
@@ -52,7 +51,7 @@ pub fn validate(volume: &ProjectedVolumeSource, path: &str) -> Vec<Cause> {
 
         for file_path in unique_paths(source) {
             if !file_paths.insert(file_path) {
-                causes.push(mark(Cause::invalid(path, file_path, "conflicting duplicate paths")));
+                causes.push(Cause::invalid(path, file_path, "conflicting duplicate paths"));
             }
         }
     }
@@ -122,5 +121,5 @@ fn validate_expiration(token: &ServiceAccountTokenProjection, path: &str) -> Opt
     }
 
     let detail = "may not specify a duration larger than 2^32 seconds";
-    (seconds > MAX_TOKEN_SECONDS).then(|| mark(Cause::invalid(path, seconds, detail)))
+    (seconds > MAX_TOKEN_SECONDS).then(|| Cause::invalid(path, seconds, detail))
 }

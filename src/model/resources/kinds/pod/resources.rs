@@ -2,7 +2,6 @@
 //!
 //! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
-use super::new_rules::{in_place_of, mark};
 use super::os;
 use crate::kinds::resource_list::{self, ResourceList, allows_overcommit, is_extended, is_native, parse_quantity};
 use k8s_openapi::api::core::v1::{PodSpec, ResourceRequirements};
@@ -32,7 +31,7 @@ pub fn name(resource: &str, path: &str) -> Vec<Cause> {
     if !resource.contains('/') && !is_standard {
         causes.push(Cause::invalid(path, resource, "must be a standard resource for containers"));
     } else if !is_native(resource) && !is_extended(resource) {
-        causes.push(mark(Cause::invalid(path, resource, "doesn't follow extended resource name standard")));
+        causes.push(Cause::invalid(path, resource, "doesn't follow extended resource name standard"));
     }
     causes
 }
@@ -91,7 +90,7 @@ fn validate_amount(resource: &str, text: &ApiQuantity, path: &str) -> Option<Cau
     let page_size: Quantity = resource.strip_prefix(HUGE_PAGES_PREFIX)?.parse().unwrap_or_default();
     let is_whole_pages =
         page_size.value() > 0 && page_size.milli_value() % 1000 == 0 && amount.value() % page_size.value() == 0;
-    (!is_whole_pages).then(|| mark(invalid("must be an integer multiple of the page size")))
+    (!is_whole_pages).then(|| invalid("must be an integer multiple of the page size"))
 }
 
 fn compare_with_limit(resource: &str, request: &ApiQuantity, limit: Option<&ApiQuantity>, path: &str) -> Option<Cause> {
@@ -117,6 +116,9 @@ fn compare_with_limit(resource: &str, request: &ApiQuantity, limit: Option<&ApiQ
 pub fn validate_pod(spec: &PodSpec, path: &str) -> Vec<Cause> {
     let Some(resources) = &spec.resources else { return Vec::new() };
     let at = format!("{path}.resources");
+    if os::is_windows(spec) {
+        return vec![Cause::forbidden(at, "may not be set for a windows pod")];
+    }
 
     let mut causes = validate_requirements(resources, pod_level_name, &at);
     if resources.claims.is_some() {
@@ -124,10 +126,6 @@ pub fn validate_pod(spec: &PodSpec, path: &str) -> Vec<Cause> {
     }
     causes.extend(validate_totals(spec, resources, &at));
     causes.extend(validate_container_limits(spec, resources, &at));
-
-    if os::is_windows(spec) {
-        return vec![in_place_of(&causes, Cause::forbidden(at, "may not be set for a windows pod"))];
-    }
     causes
 }
 
@@ -138,7 +136,7 @@ fn validate_totals(spec: &PodSpec, resources: &ResourceRequirements, path: &str)
     // Other limits may be overcommitted.
     let mut huge_page_limits = container_totals(&spec, "limits");
     huge_page_limits.retain(|resource, _| is_huge_pages(resource));
-    causes.extend(exceeded_amounts(&huge_page_limits, &resources.limits, "limits", path).into_iter().map(mark));
+    causes.extend(exceeded_amounts(&huge_page_limits, &resources.limits, "limits", path));
     causes
 }
 

@@ -2,8 +2,7 @@
 //!
 //! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
-use super::new_rules::optional_enum;
-use crate::kinds::check::text;
+use crate::kinds::check::{supported, text};
 use k8s_openapi::api::core::v1::{Container, ContainerRestartRule, PodSpec};
 use raftsman_apimachinery::status::Cause;
 
@@ -23,7 +22,7 @@ pub fn validate(container: &Container, path: &str) -> Vec<Cause> {
     let at = format!("{path}.restartPolicy");
     let rules = container.restart_policy_rules.as_deref().unwrap_or_default();
 
-    let mut causes = optional_enum(&at, &container.restart_policy, &["Always", "OnFailure", "Never"]);
+    let mut causes = supported(&at, &container.restart_policy, &["Always", "OnFailure", "Never"]);
     if text(&container.restart_policy).is_empty() && !rules.is_empty() {
         causes.push(Cause::required(at, POLICY_REQUIRED));
     }

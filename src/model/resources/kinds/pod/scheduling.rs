@@ -3,8 +3,7 @@
 //! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use super::label_keys;
-use super::new_rules::optional_enum;
-use crate::kinds::check::{maybe_one_of, text};
+use crate::kinds::check::{maybe_one_of, supported, text};
 use crate::kinds::template::label_selector;
 use k8s_openapi::api::core::v1::{PodSpec, Toleration, TopologySpreadConstraint};
 use raftsman_apimachinery::cause::invalid_each;
@@ -123,7 +122,7 @@ fn validate_constraint(constraint: &TopologySpreadConstraint, path: &str) -> Vec
     for (field, policy) in
         [("nodeAffinityPolicy", &constraint.node_affinity_policy), ("nodeTaintsPolicy", &constraint.node_taints_policy)]
     {
-        causes.extend(optional_enum(&format!("{path}.{field}"), policy, &["Honor", "Ignore"]));
+        causes.extend(supported(&format!("{path}.{field}"), policy, &["Honor", "Ignore"]));
     }
 
     causes.extend(label_keys::validate_constraint(constraint, path));

@@ -3,9 +3,8 @@
 //! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use super::app_armor::MAX_PROFILE_NAME_BYTES;
-use super::new_rules::{mark, mark_all, optional_enum};
 use super::volume::validate_local_path;
-use crate::kinds::check::text;
+use crate::kinds::check::{supported, text};
 use k8s_openapi::api::core::v1::{AppArmorProfile, PodSpec, SeccompProfile, SecurityContext};
 use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::sysctl::SysctlNamespace;
@@ -53,9 +52,7 @@ fn validate_app_armor(profile: &AppArmorProfile, path: &str) -> Vec<Cause> {
         ("Localhost", Some(name)) if name.trim() != name => {
             Cause::invalid(at, name, "must not be padded with whitespace")
         }
-        ("Localhost", Some(name)) if name.len() > MAX_PROFILE_NAME_BYTES => {
-            mark(Cause::too_long(at, MAX_PROFILE_NAME_BYTES))
-        }
+        ("Localhost", Some(name)) if name.len() > MAX_PROFILE_NAME_BYTES => Cause::too_long(at, MAX_PROFILE_NAME_BYTES),
         ("Localhost", Some(_)) | ("RuntimeDefault" | "Unconfined", None) => return Vec::new(),
         ("RuntimeDefault" | "Unconfined", Some(name)) => {
             Cause::invalid(at, name, "can only be set when AppArmor type is Localhost")
@@ -72,7 +69,7 @@ pub fn validate(context: &SecurityContext, spec: &PodSpec, path: &str) -> Vec<Ca
     causes.extend(validate_id(context.run_as_group, format!("{path}.runAsGroup")));
 
     let at = format!("{path}.procMount");
-    causes.extend(optional_enum(&at, &context.proc_mount, &["Default", "Unmasked"]));
+    causes.extend(supported(&at, &context.proc_mount, &["Default", "Unmasked"]));
     if spec.host_users != Some(false) && text(&context.proc_mount) == "Unmasked" {
         causes.push(Cause::invalid(at, "Unmasked", "`hostUsers` must be false to use `Unmasked`"));
     }
@@ -121,7 +118,7 @@ pub fn validate_pod(spec: &PodSpec, path: &str) -> Vec<Cause> {
         ("fsGroupChangePolicy", &context.fs_group_change_policy, ["Always", "OnRootMismatch"]),
         ("supplementalGroupsPolicy", &context.supplemental_groups_policy, ["Merge", "Strict"]),
     ] {
-        causes.extend(optional_enum(&format!("{path}.{field}"), value, &known));
+        causes.extend(supported(&format!("{path}.{field}"), value, &known));
     }
     causes.extend(validate_se_linux_change_policy(&context.se_linux_change_policy, path));
 
@@ -146,8 +143,7 @@ pub fn validate_pod(spec: &PodSpec, path: &str) -> Vec<Cause> {
 
 /// `MountOption` needs the feature gate `SELinuxMount`, which is off.
 fn validate_se_linux_change_policy(policy: &Option<String>, path: &str) -> Vec<Cause> {
-    let causes = optional_enum(&format!("{path}.seLinuxChangePolicy"), policy, &["Recursive"]);
-    if text(policy) == "MountOption" { mark_all(causes) } else { causes }
+    supported(&format!("{path}.seLinuxChangePolicy"), policy, &["Recursive"])
 }
 
 fn validate_sysctls(spec: &PodSpec, path: &str) -> Vec<Cause> {

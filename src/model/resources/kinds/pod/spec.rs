@@ -2,11 +2,10 @@
 //!
 //! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
-use super::new_rules::{mark_if_empty, optional_enum};
 use super::{
     affinity, claims, container, env, host_names, os, resources, scheduling, security, user_namespace, volume,
 };
-use crate::kinds::check::{one_of, text};
+use crate::kinds::check::{one_of, supported, text};
 use k8s_openapi::api::core::v1::PodSpec;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use raftsman_apimachinery::cause::invalid_each;
@@ -43,7 +42,7 @@ fn validate_lifecycle(spec: &PodSpec, path: &str) -> Vec<Cause> {
     let mut causes = one_of(&format!("{path}.restartPolicy"), &spec.restart_policy, &["Always", "OnFailure", "Never"]);
 
     let policies = ["PreemptLowerPriority", "Never"];
-    causes.extend(optional_enum(&format!("{path}.preemptionPolicy"), &spec.preemption_policy, &policies));
+    causes.extend(supported(&format!("{path}.preemptionPolicy"), &spec.preemption_policy, &policies));
 
     if let Some(deadline) = spec.active_deadline_seconds
         && !(1..=i64::from(i32::MAX)).contains(&deadline)
@@ -74,7 +73,7 @@ fn validate_references(spec: &PodSpec, path: &str) -> Vec<Cause> {
 
     if let Some(name) = &spec.runtime_class_name {
         let at = format!("{path}.runtimeClassName");
-        causes.extend(mark_if_empty(name, invalid_each(&at, name, format::dns_subdomain(name))));
+        causes.extend(invalid_each(&at, name, format::dns_subdomain(name)));
     }
     causes
 }

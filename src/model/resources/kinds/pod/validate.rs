@@ -2,7 +2,6 @@
 //!
 //! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
-use super::new_rules::{mark, mark_all};
 use super::{annotations, container, spec};
 use crate::kinds::check::text;
 use crate::meta_validation::{validate_annotations, validate_labels};
@@ -56,7 +55,7 @@ fn tokens_without_account(spec: &PodSpec) -> Vec<Cause> {
 
         for (index, _) in sources.enumerate().filter(|(_, source)| source.service_account_token.is_some()) {
             let at = format!("spec.volumes[{volume_index}].projected.sources[{index}].serviceAccountToken");
-            causes.push(mark(Cause::forbidden(at, "must not be specified when serviceAccountName is not set")));
+            causes.push(Cause::forbidden(at, "must not be specified when serviceAccountName is not set"));
         }
     }
     causes
@@ -93,7 +92,7 @@ pub fn template(template: &PodTemplateSpec, path: &str) -> Vec<Cause> {
     }
 
     if let Some(annotations) = annotations {
-        causes.extend(mark_all(annotations::validate(annotations, spec, &annotations_path)));
+        causes.extend(annotations::validate(annotations, spec, &annotations_path));
         causes.extend(annotations::validate_profiles_match(annotations, spec, &spec_path));
     }
     causes

@@ -3,7 +3,6 @@
 //! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use super::container::PULL_POLICIES;
-use super::new_rules::{mark, mark_all, unmark};
 use super::projection;
 use crate::kinds::check::{self, maybe_one_of, text};
 use crate::kinds::claim;
@@ -34,10 +33,8 @@ impl<'a> Volumes<'a> {
     pub fn validate_reference(&self, name: &str, path: &str) -> Option<Cause> {
         if name.is_empty() {
             Some(Cause::required(path, ""))
-        } else if !self.by_name.contains_key(name) {
-            Some(Cause::not_found(path, name))
         } else {
-            (!self.valid_names.contains(name)).then(|| mark(Cause::not_found(path, name)))
+            (!self.valid_names.contains(name)).then(|| Cause::not_found(path, name))
         }
     }
 }
@@ -65,11 +62,6 @@ pub fn validate<'a>(spec: &'a PodSpec, pod: Option<&ObjectMeta>, path: &str) -> 
         causes.extend(volume_causes);
     }
 
-    // The duplicate of an invalid volume is not reported, so a waiver would let it pass.
-    if volumes.by_name.len() < list.len() {
-        causes.iter_mut().for_each(unmark);
-    }
-
     if let Some(pod) = pod {
         causes.extend(references_to_own_claims(list, text(&pod.name), path));
     }
@@ -89,7 +81,7 @@ fn references_to_own_claims(volumes: &[Volume], pod_name: &str, path: &str) -> V
         if volume_name.is_some_and(|name| ephemeral_names.contains(name)) {
             let at = format!("{path}[{index}].persistentVolumeClaim.claimName");
             let detail = "must not reference a PVC that gets created for an ephemeral volume";
-            causes.push(mark(Cause::invalid(at, source.claim_name.as_str(), detail)));
+            causes.push(Cause::invalid(at, source.claim_name.as_str(), detail));
         }
     }
     causes
@@ -162,7 +154,7 @@ fn validate_pod_source(volume: &Volume, source: &str, pod: Option<&ObjectMeta>, 
     if let ("image", Some(image)) = (source, &volume.image) {
         causes.extend(maybe_one_of(&format!("{at}.pullPolicy"), &image.pull_policy, PULL_POLICIES));
         if pod.is_some() {
-            causes.extend(mark_all(check::required(&format!("{at}.reference"), text(&image.reference))));
+            causes.extend(check::required(&format!("{at}.reference"), text(&image.reference)));
         }
     }
     causes
@@ -173,9 +165,7 @@ fn validate_claim_template(ephemeral: &EphemeralVolumeSource, path: &str) -> Vec
 
     let mut causes = claim::validate_spec(Some(&template.spec), &format!("{path}.spec"));
     if let Some(metadata) = &template.metadata {
-        for cause in claim::validate_template_metadata(metadata, &format!("{path}.metadata")) {
-            causes.push(if cause.reason == "FieldValueForbidden" { mark(cause) } else { cause });
-        }
+        causes.extend(claim::validate_template_metadata(metadata, &format!("{path}.metadata")));
     }
     causes
 }
@@ -188,7 +178,7 @@ fn validate_claim_name(pod_name: &str, volume_name: &str, path: &str) -> Vec<Cau
 
     let claim_name = format!("{pod_name}-{volume_name}");
     let errors = format::dns_subdomain(&claim_name).into_iter().map(|error| format!("PVC name: {error}"));
-    mark_all(invalid_each(&format!("{path}.name"), volume_name, errors.collect()))
+    invalid_each(&format!("{path}.name"), volume_name, errors.collect())
 }
 
 /// Checks that a path is relative and cannot escape the volume.

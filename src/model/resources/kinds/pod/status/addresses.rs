@@ -5,7 +5,6 @@
 use crate::kinds::check::text;
 use crate::kinds::ip_warnings;
 use crate::kinds::pod::host_names::validate_ip;
-use crate::kinds::pod::new_rules::{mark, mark_if_empty};
 use k8s_openapi::api::core::v1::PodStatus;
 use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::value::{At, set};
@@ -28,11 +27,11 @@ pub(super) fn align(status: &mut Value) {
     }
 }
 
-/// Validates `podIPs` and `hostIPs`. [`mark`] flags the rules that release 0.1 did not enforce.
+/// Validates `podIPs` and `hostIPs`.
 pub(super) fn validate(status: &PodStatus) -> Vec<Cause> {
     let mut pod_ips: Vec<&str> = status.pod_ips.iter().flatten().map(|entry| entry.ip.as_str()).collect();
     if pod_ips.is_empty() {
-        // Earlier releases stored `podIP` alone.
+        // A stored status has not passed `align`, and may have `podIP` alone.
         pod_ips.extend(status.pod_ip.as_deref());
     }
     let mut causes = validate_each(&pod_ips, "status.podIPs");
@@ -40,17 +39,17 @@ pub(super) fn validate(status: &PodStatus) -> Vec<Cause> {
 
     let host_ips: Vec<&str> = status.host_ips.iter().flatten().map(|entry| entry.ip.as_str()).collect();
     causes.extend(validate_each(&host_ips, "status.hostIPs"));
-    causes.extend(validate_families(&host_ips, "status.hostIPs").map(mark));
+    causes.extend(validate_families(&host_ips, "status.hostIPs"));
 
     if let Some(first) = host_ips.first().filter(|first| **first != text(&status.host_ip)) {
-        causes.push(mark(Cause::invalid("status.hostIPs[0].ip", *first, "must be equal to `hostIP`")));
+        causes.push(Cause::invalid("status.hostIPs[0].ip", *first, "must be equal to `hostIP`"));
     }
     causes
 }
 
 fn validate_each(addresses: &[&str], path: &str) -> Vec<Cause> {
     let all = addresses.iter().enumerate();
-    all.flat_map(|(index, address)| mark_if_empty(address, validate_ip(address, &format!("{path}[{index}]")))).collect()
+    all.flat_map(|(index, address)| validate_ip(address, &format!("{path}[{index}]"))).collect()
 }
 
 fn validate_families(addresses: &[&str], path: &str) -> Option<Cause> {

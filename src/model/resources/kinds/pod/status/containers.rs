@@ -2,14 +2,11 @@
 //!
 //! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
-use super::CONTAINER_LISTS;
 use crate::kinds::check::text;
 use crate::kinds::pod::security::validate_id;
 use crate::kinds::pod::{os, restart};
 use k8s_openapi::api::core::v1::{Container, ContainerStatus, LinuxContainerUser, PodSpec, PodStatus, ResourceStatus};
 use raftsman_apimachinery::status::Cause;
-use raftsman_apimachinery::value::At;
-use serde_json::Value;
 use std::collections::{HashMap, HashSet};
 
 const HEALTH_VALUES: &[&str] = &["Healthy", "Unhealthy", "Unknown"];
@@ -42,24 +39,6 @@ impl<'a> StatusList<'a> {
     fn containers_by_name(&self) -> HashMap<&'a str, &'a Container> {
         self.containers.unwrap_or_default().iter().map(|container| (container.name.as_str(), container)).collect()
     }
-}
-
-/// Whether the validity of the statuses may depend on the pod's spec.
-pub(super) fn depend_on_spec(pod: &Value, old: &Value) -> bool {
-    let needs_spec = |list: &str| {
-        let statuses = pod.at("status").list(list);
-        let old_statuses = old.at("status").list(list);
-
-        let was_terminated = old_statuses.iter().filter(|status| status.has("state.terminated"));
-        let was_terminated: HashSet<&str> = was_terminated.map(|status| status.text("name")).collect();
-
-        statuses.iter().any(|status| {
-            let has_restarted = was_terminated.contains(status.text("name")) && !status.has("state.terminated");
-            has_restarted || status.has("allocatedResourcesStatus")
-        })
-    };
-
-    pod.text("spec.os.name") == "windows" || CONTAINER_LISTS.into_iter().any(needs_spec)
 }
 
 pub(super) fn validate(status: &PodStatus, spec: &PodSpec) -> Vec<Cause> {

@@ -9,8 +9,8 @@ mod containers;
 pub use addresses::warnings;
 
 use super::disabled_fields;
-use super::new_rules::{mark, mark_all};
 use crate::kinds::check::text;
+use crate::kinds::ratchet::added_causes;
 use crate::kinds::resource_list::round_up_to_millis;
 use k8s_openapi::api::core::v1::{PodSpec, PodStatus};
 use raftsman_apimachinery::cause::{immutable, invalid_each};
@@ -63,12 +63,7 @@ fn keep_condition_generations(status: &mut Value, old: &Value) {
 }
 
 pub fn validate_update(status: &PodStatus, old: &PodStatus, spec: &PodSpec) -> Vec<Cause> {
-    let mut causes = validate(status, spec);
-    if !causes.is_empty() {
-        // Errors that an earlier release accepted must not keep a node from reporting status.
-        let old_causes = validate(old, spec);
-        causes.retain(|cause| !old_causes.contains(cause));
-    }
+    let mut causes = added_causes(status, old, |status| validate(status, spec));
 
     if old.qos_class.is_some() {
         causes.extend(immutable("status.qosClass", &status.qos_class, &old.qos_class));
@@ -77,10 +72,19 @@ pub fn validate_update(status: &PodStatus, old: &PodStatus, spec: &PodSpec) -> V
     let nominated = text(&status.nominated_node_name);
     if !text(&spec.node_name).is_empty() && !nominated.is_empty() && nominated != text(&old.nominated_node_name) {
         let detail = "may not be set on pods that are already bound to a node";
-        causes.push(mark(Cause::forbidden("status.nominatedNodeName", detail)));
+        causes.push(Cause::forbidden("status.nominatedNodeName", detail));
     }
 
-    causes.extend(mark_all(containers::validate_transitions(status, old, spec)));
+    causes
+}
+
+/// Validates the statuses of containers, which binds only clients.
+///
+/// A node reports what it observes, such as an init container that runs again after a reboot, or the user ID of an image. It
+/// cannot correct that, and a rejected report would also withhold the pod's phase and readiness.
+pub fn validate_containers(status: &PodStatus, old: &PodStatus, spec: &PodSpec) -> Vec<Cause> {
+    let mut causes = added_causes(status, old, |status| containers::validate(status, spec));
+    causes.extend(containers::validate_transitions(status, old, spec));
     causes
 }
 
@@ -90,7 +94,7 @@ pub fn is_trivial_update(status: &PodStatus, pod: &Value, old: &Value) -> bool {
     let is_nominated = !nominated.is_empty() && nominated != old.text("status.nominatedNodeName");
 
     // An empty spec has no claims, so a status that names one fails here.
-    !is_nominated && !containers::depend_on_spec(pod, old) && validate(status, &PodSpec::default()).is_empty()
+    !is_nominated && validate(status, &PodSpec::default()).is_empty()
 }
 
 fn validate(status: &PodStatus, spec: &PodSpec) -> Vec<Cause> {
@@ -109,11 +113,10 @@ fn validate(status: &PodStatus, spec: &PodSpec) -> Vec<Cause> {
 
         if let Some(generation) = condition.observed_generation.filter(|generation| *generation < 0) {
             let at = format!("status.conditions[{index}].observedGeneration");
-            causes.push(mark(Cause::invalid(at, generation, "must be a non-negative integer")));
+            causes.push(Cause::invalid(at, generation, "must be a non-negative integer"));
         }
     }
 
-    causes.extend(mark_all(claims::validate(status, spec)));
-    causes.extend(mark_all(containers::validate(status, spec)));
+    causes.extend(claims::validate(status, spec));
     causes
 }

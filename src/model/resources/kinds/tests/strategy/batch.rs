@@ -66,12 +66,12 @@ fn stateful_set_defaults_and_mutable_fields() {
 }
 
 #[test]
-fn stored_stateful_set_accepts_the_claim_status_of_its_manifest() {
+fn the_status_of_a_claim_template_is_immutable() {
     let stored = create(&yaml(STATEFUL_SET)).unwrap();
     let mut manifest = stored.clone();
     manifest["spec"]["volumeClaimTemplates"][0]["status"] = json!({ "phase": "Bound" });
 
-    assert_eq!(update(&manifest, &stored, None).unwrap(), stored);
+    assert_eq!(update(&manifest, &stored, None).unwrap_err()[0].field, "spec");
 }
 
 #[test]
