@@ -75,8 +75,7 @@ impl World {
             let Some(&store) = self.active_store(master) else { continue };
             let origin = store.origin.to_string();
 
-            let Err(conflict) = may_follow(self.machines[node].disk.followed.as_ref(), Some(&origin), store.epoch)
-            else {
+            let Err(conflict) = may_follow(self.machines[node].disk.followed.as_ref(), &origin, store.epoch) else {
                 self.machines[node].disk.followed = Some(Lineage { origin, epoch: store.epoch });
                 if !store.nodes.has(node) {
                     self.commit(leader, |store| store.nodes = store.nodes.with(node));
