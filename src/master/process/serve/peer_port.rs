@@ -5,7 +5,9 @@ use crate::MasterError;
 use crate::leader_service::LeaderService;
 use raftsman_master_admin::{MemberStatus, MembershipService};
 use raftsman_master_leader::{ApiExecutor, StoreViews};
-use raftsman_master_nodes::{HeartbeatRelay, MastersService, NodeRedirects, NodeStreams, OutdatedAgents, TunnelService};
+use raftsman_master_nodes::{
+    HeartbeatRelay, MastersService, NodeRedirects, NodeStreams, OutdatedAgents, TunnelService,
+};
 use raftsman_proto::v1::leader_server::LeaderServer;
 use raftsman_proto::v1::masters_server::MastersServer;
 use raftsman_proto::v1::membership_server::MembershipServer;
