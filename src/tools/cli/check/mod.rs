@@ -1,5 +1,5 @@
 //! `raftsman check`: tests the pod network and access to the control plane's virtual IP. Pods on every node run
-//! connectivity probes, and each failure is reported with advice.
+//! connectivity probes, and each failure is reported with advice. `--tenants` and `--upgrade` only read objects instead.
 
 mod capture;
 mod fixture;
@@ -7,7 +7,10 @@ mod links;
 mod plan;
 mod report;
 mod tenants;
+mod upgrade;
 mod vip;
+
+pub use upgrade::UpgradeGate;
 
 use anyhow::ensure;
 use clap::Args;
@@ -30,6 +33,9 @@ pub struct CheckOptions {
     /// Instead of testing the network, report what the namespace can still reach or exhaust
     #[arg(long, conflicts_with_all = ["nodes", "image", "egress", "timeout"])]
     tenants: bool,
+    /// Instead of testing the network, report what must change before the cluster is upgraded to this release; only reads
+    #[arg(long, conflicts_with_all = ["tenants", "nodes", "image", "egress", "timeout"])]
+    upgrade: bool,
     /// Test only these nodes [default: all ready nodes]
     #[arg(long, value_delimiter = ',', value_name = "NODE")]
     nodes: Vec<String>,
@@ -53,6 +59,9 @@ pub async fn run(options: &CheckOptions) -> anyhow::Result<ExitCode> {
     let cluster = Cluster::open(&options.target).await?;
     if options.tenants {
         return tenants::run(&cluster).await;
+    }
+    if options.upgrade {
+        return upgrade::run(&cluster).await;
     }
 
     let nodes = fixture::nodes(&cluster, &options.nodes).await?;

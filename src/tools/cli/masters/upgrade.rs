@@ -1,5 +1,6 @@
 //! `raftsman upgrade`: stops each master's process in turn, so that its service manager starts the installed binary.
 
+use crate::check::UpgradeGate;
 use crate::masters::{ClusterChoice, MasterEndpoint, Restart, Roster, probe_masters, restart_all};
 use crate::members::{MEMBERS_PATH, parse_members};
 use anyhow::{Context, bail};
@@ -17,10 +18,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const RESTART_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Restart all masters one at a time with the binary now installed on each. The leader goes last, and each restart
-/// waits until all are healthy. Nothing is restarted if a voter is unreachable. Requires a service manager on the
-/// machines; for a local cluster, use `raftsman host restart --all`.
+/// waits until all are healthy. Nothing is restarted if a voter is unreachable, or if `raftsman check --upgrade` has a
+/// finding. Requires a service manager on the machines; for a local cluster, use `raftsman up --upgrade`.
 #[derive(Debug, Args)]
 pub struct Upgrade {
+    #[command(flatten)]
+    gate: UpgradeGate,
     #[command(flatten)]
     choice: ClusterChoice,
 }
@@ -29,9 +32,11 @@ impl Upgrade {
     /// Runs the rolling restart.
     ///
     /// # Errors
-    /// Fails if a master does not become ready again, or nothing would restart it.
+    /// Fails if the upgrade check does, a master does not become ready again, or nothing would restart it.
     pub async fn run(&self) -> anyhow::Result<ExitCode> {
         let api = self.choice.open().await?;
+        self.gate.check_master_restart(&api).await.context("nothing was changed")?;
+
         let members = parse_members(&api.read(MEMBERS_PATH).await?);
 
         // The kubeconfig may predate the newest masters.

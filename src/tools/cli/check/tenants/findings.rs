@@ -10,8 +10,6 @@ use raftsman_resources::pod_security::{Level, LevelVersion, violations};
 use raftsman_resources::quota::{claims_of_class, default_priority, foreign_affinity_terms, names_priority_class};
 use serde_json::Value;
 
-/// From this cluster level on, all masters enforce the label.
-const ENFORCING_LEVEL: i64 = 4;
 const HOSTS_ANNOTATION: &str = "raftsman.io/hosts";
 const BASELINE: LevelVersion = LevelVersion { level: Level::Baseline, minor: None };
 /// What needs a quota, and the nodes' resource that the quota must stay below.
@@ -37,7 +35,6 @@ pub(super) struct Inventory {
     pub limit_ranges: Vec<Value>,
 
     // Of the whole cluster.
-    pub cluster_level: i64,
     pub namespaces: Vec<Value>,
     pub nodes: Vec<Value>,
     pub ingresses: Vec<Value>,
@@ -97,26 +94,15 @@ impl Inventory {
     }
 
     fn enforcement_gaps(&self) -> Vec<String> {
-        let mut gaps = Vec::new();
-
-        if !is_tenant(&self.namespace) {
-            gaps.push(format!(
-                "not a tenant, so it can reach the hosts and use up the store and the API: run `kubectl label --overwrite \
-                 namespace {} {LABEL}=true`",
-                self.name()
-            ));
-        }
-        if self.cluster_level < ENFORCING_LEVEL {
-            gaps.push(format!(
-                "at cluster level {}, a master may ignore the label: finish the upgrade",
-                self.cluster_level
-            ));
+        if is_tenant(&self.namespace) {
+            return Vec::new();
         }
 
-        let is_old =
-            |node: &&Value| node.text("status.nodeInfo.containerRuntimeVersion").starts_with("raftsman://0.1.");
-        gaps.extend(listing("upgrade these nodes, which do not confine tenants", self.nodes.iter().filter(is_old)));
-        gaps
+        vec![format!(
+            "not a tenant, so it can reach the hosts and use up the store and the API: run `kubectl label --overwrite \
+             namespace {} {LABEL}=true`",
+            self.name()
+        )]
     }
 
     fn pod_gaps(&self) -> Vec<String> {

@@ -42,7 +42,6 @@ async fn read_inventory(cluster: &Cluster) -> anyhow::Result<Inventory> {
 
     Ok(Inventory {
         namespace: read(&format!("/api/v1/{own}")).await?,
-        cluster_level: read("/raftsman/v1/status").await?.int("clusterLevel").unwrap_or_default(),
         pods: list(&format!("/api/v1/{own}/pods")).await?,
         services: list(&format!("/api/v1/{own}/services")).await?,
         quotas: list(&format!("/api/v1/{own}/resourcequotas")).await?,

@@ -10,7 +10,6 @@ fn confined() -> Inventory {
 
     Inventory {
         namespace: json!({ "metadata": { "name": "a", "labels": { LABEL: "true" } } }),
-        cluster_level: 4,
         quotas: vec![json!({ "spec": { "hard": hard } })],
         limit_ranges: vec![json!({ "spec": { "limits": [{ "min": { "memory": "4Mi" } }] } })],
         nodes: vec![json!({ "status": { "allocatable": { "cpu": "1" } } }); 2],
@@ -33,7 +32,6 @@ fn each_gap_is_reported() {
     for (inventory, expected) in [
         (Inventory { storage_classes: vec![class], ..confined() }, "class local can fill"),
         (Inventory { namespace: json!({ "metadata": { "name": "a" } }), ..confined() }, "not a tenant"),
-        (Inventory { cluster_level: 3, ..confined() }, "finish the upgrade"),
         (Inventory { quotas: Vec::new(), ..confined() }, "limits.memory is unlimited"),
         (Inventory { limit_ranges: Vec::new(), ..confined() }, "min.memory"),
         (Inventory { nodes: confined().nodes.split_off(1), ..confined() }, "requests.cpu can fill"),

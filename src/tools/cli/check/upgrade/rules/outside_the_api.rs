@@ -1,0 +1,33 @@
+//! Changes that affect what no request can show: clients, and the files and environment of hosts.
+
+use super::Rule;
+use crate::check::upgrade::report::{Entry, Problem};
+use crate::check::upgrade::snapshot::Snapshot;
+
+pub(super) const RULE: Rule = Rule { reads: &[], judge };
+
+/// The subject, what changes for it, and the remedy.
+const CHANGES: [(&str, &str, &str); 6] = [
+    (
+        "clients' scripts",
+        "the items of a list have no `kind` and `apiVersion`, also for a request without `User-Agent`",
+        "Take the kind from the list.",
+    ),
+    ("clients' scripts", "`f` is rejected as the value of a boolean query parameter", "Write `false`."),
+    ("clients' scripts", "`raftsman chaos` has no --patience", "Write --probe-timeout."),
+    (
+        "copies of the CLI",
+        "`describe secrets` of a release older than 0.2.0 prints the values",
+        "Replace every such copy.",
+    ),
+    (
+        "add-on manifests and federated custom resources",
+        "a null in a field that is not nullable is rejected, and the object stays as it is",
+        "Try them with `kubectl apply --server-side --dry-run=server`, such as the files in DATA_DIR/manifests, and remove the nulls.",
+    ),
+    ("log filters", "the target `raftsman_proxy` selects nothing", "Write `raftsman_gateway` in RAFTSMAN_LOG."),
+];
+
+fn judge(_: &Snapshot) -> Vec<Entry> {
+    CHANGES.into_iter().map(|(subject, text, remedy)| Problem::unknown(text, remedy).about(subject)).collect()
+}
