@@ -6,6 +6,7 @@
 #     --optimized                        make the optimized build, which takes longer and runs faster; implies --upgrade
 #     --trial                            make the trial build; the default, unless an optimized binary is installed
 #     --upgrade                          restart the hosts that run another binary, one at a time
+#     --ignore-findings                  upgrade even if `raftsman check --upgrade` has findings
 #     --masters N, --nodes N             number of masters and nodes [default: 3, or the existing cluster's]
 #     --dual-stack                       give hosts, pods and Services IPv4 and IPv6 addresses; new clusters only
 #     --backend NAME                     pod network backend: host-gw, vxlan, wireguard or tunnel
@@ -34,7 +35,7 @@ step() { printf '== step %d of 4: %s (at %d:%02d)\n' $((++steps_started)) "$1" $
 # The flags first: nobody is to wait for a build to learn of a slip of the pen.
 name=local dir=
 build=
-upgrade=false
+upgrade=false ignore_findings=false
 given=("$@")
 while [ $# -gt 0 ]; do
   flag=${1%%=*}
@@ -43,7 +44,7 @@ while [ $# -gt 0 ]; do
     sed -n '2,/^set /s/^# \{0,1\}//p' "${BASH_SOURCE[0]}"
     exit
     ;;
-  --sample | --no-sample | --dual-stack | --tiebreaker | --both-roles | --optimized | --trial | --upgrade)
+  --sample | --no-sample | --dual-stack | --tiebreaker | --both-roles | --optimized | --trial | --upgrade | --ignore-findings)
     [ "$1" = "$flag" ] || fail "$flag takes no value"
     shift
     continue
@@ -84,10 +85,16 @@ for argument in "$@"; do
     build=${argument#--}
     ;;
   --upgrade) upgrade=true ;;
+  --ignore-findings) ignore_findings=true ;;
   *) up_flags+=("$argument") ;;
   esac
 done
-if $upgrade || [ "$build" = optimized ]; then up_flags+=(--upgrade); fi
+if $upgrade || [ "$build" = optimized ]; then
+  up_flags+=(--upgrade)
+  if $ignore_findings; then up_flags+=(--ignore-findings); fi
+elif $ignore_findings; then
+  fail "--ignore-findings needs --upgrade"
+fi
 
 # Without a flag, an optimized binary is kept. That includes a package's, which a trial build would hide.
 bin_dir=${RAFTSMAN_BIN_DIR:-/usr/local/bin}

@@ -4,7 +4,7 @@ use crate::authority::Authority;
 use crate::destroy::Destruction;
 use crate::execute::Executor;
 use crate::input::{Input, StateDir};
-use crate::plan::{Plan, Step};
+use crate::plan::{Plan, Step, UpgradeCheck};
 use crate::problem::ensure_none;
 use crate::progress::{Progress, warn};
 use crate::session::Session;
@@ -12,6 +12,7 @@ use anyhow::{Context, bail, ensure};
 use clap::Args;
 use futures::FutureExt as _;
 use futures::future::LocalBoxFuture;
+use raftsman_cli::check::UpgradeGate;
 use raftsman_client::duration_flags::parse_duration;
 use raftsman_client::{out, outln};
 use raftsman_util::error::error_chain;
@@ -51,6 +52,8 @@ pub struct DeployOptions {
     /// Replace settings and systemd units that were edited on a host
     #[arg(long)]
     overwrite: bool,
+    #[command(flatten)]
+    gate: UpgradeGate,
     /// How long to wait for each host, drain or disruption budget
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = parse_duration)]
     timeout: Duration,
@@ -77,15 +80,23 @@ async fn deploy(options: &DeployOptions, session: &mut Session<'_>) -> anyhow::R
     let file = &session.input.file;
     let state = StateDir(options.out.clone());
     let mut warned = BTreeSet::new();
+    let mut is_checked = false;
 
     for number in 1..=MAX_PLANS {
         let local = state.read(&file.cluster)?;
         let planned = session.plan(&local).await;
-        let plan = planned.context(if number == 1 { "nothing was changed" } else { "the deployment is incomplete" })?;
+        let outcome = if number == 1 { "nothing was changed" } else { "the deployment is incomplete" };
+        let plan = planned.context(outcome)?;
 
         plan.warnings.iter().filter(|warning| warned.insert((*warning).clone())).for_each(|warning| warn(warning));
         session.skipped.iter().for_each(|problem| warn(&format!("skipping {}: {}", problem.host, problem.cause)));
         show(&plan);
+
+        // Once a run: stopping at a later plan would leave the cluster half upgraded, with the same findings.
+        if let Some(check) = plan.upgrade_check.as_ref().filter(|_| !is_checked) {
+            check_upgrade(options.gate, check, session).await.context(outcome)?;
+            is_checked = true;
+        }
 
         if options.dry_run {
             outln!("Dry run: nothing was changed.");
@@ -133,6 +144,20 @@ async fn deploy(options: &DeployOptions, session: &mut Session<'_>) -> anyhow::R
     }
 
     bail!("the cluster keeps changing; check it with `raftsman status`, and run the command again")
+}
+
+async fn check_upgrade(gate: UpgradeGate, check: &UpgradeCheck, session: &Session<'_>) -> anyhow::Result<()> {
+    match check {
+        UpgradeCheck::Run { stopped_hosts } => {
+            outln!();
+            gate.check(&session.admin()?.api, stopped_hosts).await
+        }
+        UpgradeCheck::Impossible(reason) => gate.skip(reason),
+        UpgradeCheck::AfterFullStop => {
+            warn("a stopped cluster cannot be checked; run `raftsman check --upgrade` once it has started");
+            Ok(())
+        }
+    }
 }
 
 async fn destroy(options: &DeployOptions, session: &mut Session<'_>) -> anyhow::Result<()> {

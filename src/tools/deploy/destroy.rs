@@ -49,7 +49,11 @@ impl Destruction {
             match session.leaving_state(&name, (Some(host), None), &id).await {
                 LeavingHost::Configured(Some(binary)) => resets.push(Reset { name, binary, is_master }),
                 LeavingHost::Configured(None) => {
-                    problems.push(Problem::new(&name, "has no binary with `reset`", "Pass a newer one with --binary."));
+                    problems.push(Problem::new(
+                        &name,
+                        "has no binary that can reset it",
+                        "Pass one that runs there with --binary.",
+                    ));
                 }
                 _ => problems.push(Problem::new(&name, identity, "Check its address, and the directory of --out.")),
             }

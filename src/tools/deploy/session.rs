@@ -274,13 +274,13 @@ impl<'a> Session<'a> {
             return LeavingHost::Gone;
         };
 
-        if let Some(installed) = facts.installed.as_ref().filter(|installed| installed.has_reset) {
+        if let Some(installed) = facts.installed.as_ref().filter(|installed| installed.is_supported()) {
             return LeavingHost::Configured(Some(installed.path.clone()));
         }
 
         let Some(binary) = self.input.binary_for(&facts.architecture) else { return LeavingHost::Configured(None) };
         let staged = stage_binary(name, remote.as_ref(), &facts, binary).await.ok();
-        LeavingHost::Configured(staged.filter(|staged| staged.has_reset).map(|staged| staged.path))
+        LeavingHost::Configured(staged.map(|staged| staged.path))
     }
 
     /// Creates the API client, for all masters in the file.

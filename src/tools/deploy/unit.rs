@@ -8,20 +8,15 @@ use std::path::Path;
 pub const SYSTEMD_UNIT: &str = include_str!("../../../scripts/raftsman.service");
 const ROUTES_UNIT: &str = include_str!("../../../scripts/raftsman-routes.service");
 
-/// The unit for a binary that printed `own`. A binary that prints none does not notify systemd of its start either.
-pub fn render(own: Option<&str>, config_dir: &Path, data_dir: &Path) -> String {
-    let unit = own.map_or_else(|| SYSTEMD_UNIT.replace("\nType=notify\n", "\nType=exec\n"), str::to_owned);
+/// Adapts the unit that a binary printed to a host's directories.
+pub fn render(unit: &str, config_dir: &Path, data_dir: &Path) -> String {
     let unit =
         unit.replace("RequiresMountsFor=/var/lib/raftsman", &format!("RequiresMountsFor={}", data_dir.display()));
     unit.replace("/etc/raftsman/config.yaml", &config_dir.join("config.yaml").to_string_lossy())
 }
 
-/// The unit that `main_unit` starts before the network, if any, with the same binary and configuration.
+/// The unit that `main_unit` starts before the network, with the same binary and configuration.
 pub fn routes_unit(main_unit: &str) -> Option<String> {
-    if !main_unit.contains("raftsman-routes.service") {
-        return None;
-    }
-
     let command = main_unit.lines().find_map(|line| line.strip_prefix("ExecStart="))?;
     let (binary, config) = command.split_once(" serve --config ")?;
 
@@ -45,20 +40,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn older_binary_is_not_expected_to_notify() {
-        let unit = render(None, Path::new("/srv/conf"), Path::new("/data"));
+    fn unit_names_the_hosts_directories() {
+        let unit = render(SYSTEMD_UNIT, Path::new("/srv/conf"), Path::new("/data"));
+
         assert!(unit.contains("\nRequiresMountsFor=/data /srv/conf/config.yaml\n"), "{unit}");
-        assert!(unit.contains("\nType=exec\n") && unit.contains("serve --config /srv/conf/config.yaml\n"), "{unit}");
-        assert_eq!(render(Some("\nType=notify\n"), Path::new("/etc/raftsman"), Path::new("/data")), "\nType=notify\n");
+        assert!(unit.contains("serve --config /srv/conf/config.yaml\n"), "{unit}");
     }
 
     #[test]
     fn routes_unit_follows_the_main_unit() {
-        let main_unit = render(Some(SYSTEMD_UNIT), Path::new("/srv"), Path::new("/data"));
+        let main_unit = render(SYSTEMD_UNIT, Path::new("/srv"), Path::new("/data"));
         let unit = routes_unit(&main_unit.replace(paths::BINARY, paths::PACKAGED_BINARY)).unwrap();
 
         assert!(unit.contains("\nExecStart=-/usr/bin/raftsman boot-routes --config /srv/config.yaml\n"), "{unit}");
-        assert_eq!(routes_unit("ExecStart=/usr/bin/raftsman serve --config /srv/config.yaml"), None);
     }
 
     #[test]

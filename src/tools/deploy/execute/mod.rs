@@ -260,18 +260,21 @@ impl<'a> Executor<'a> {
 
     /// Installs a host in a running cluster. As with a join, an earlier node of that name loses its certificates.
     async fn add(&self, change: &HostChange) -> Result<()> {
-        let revoked = if change.config.has_role(Role::Node) { self.revoke(change.name()).await? } else { None };
-        self.apply(change, revoked.unwrap_or(0)).await
+        let revoked_until = if change.config.has_role(Role::Node) { self.revoke(change.name()).await? } else { 0 };
+        self.apply(change, revoked_until).await
     }
 
-    /// Returns the cutoff in Unix milliseconds; `None` if the masters predate revocation.
-    async fn revoke(&self, node: &str) -> Result<Option<i64>> {
-        // Masters that are leaving follow those of the file, and may still run such a version.
+    /// Returns the cutoff in Unix milliseconds.
+    async fn revoke(&self, node: &str) -> Result<i64> {
+        // Masters that are leaving follow those of the file, and may stop during the request.
         let masters = self.api.masters();
         (self.session.input.file.masters().len()..masters.count()).for_each(|index| masters.avoid(index));
-        let revoke = || async { Ok(unless_missing(raftsman_cli::pki::revoke_node(self.api, node).await)?) };
-        let response = self.retry(node, revoke).await.with_context(|| format!("{node}: revoking its certificates"))?;
-        Ok(response.and_then(|response| response["issuedUntil"].as_i64()))
+
+        let failed = || format!("{node}: revoking its certificates");
+        let revoke = || async { Ok(raftsman_cli::pki::revoke_node(self.api, node).await?) };
+        let response = self.retry(node, revoke).await.with_context(failed)?;
+
+        response["issuedUntil"].as_i64().context("the response has no cutoff").with_context(failed)
     }
 
     async fn remove(&self, removal: &Removal) -> Result<()> {
@@ -287,9 +290,7 @@ impl<'a> Executor<'a> {
             self.report(name, "no longer a member");
         }
         // Also without a Node: deleting one does not end its certificate.
-        if self.revoke(name).await?.is_none() && removal.is_node {
-            warn(&format!("the masters are too old to revoke the certificate of {name}"));
-        }
+        self.revoke(name).await?;
 
         match &removal.cleanup {
             Cleanup::Reset(binary) => {
@@ -304,9 +305,7 @@ impl<'a> Executor<'a> {
             }
             Cleanup::StopService => {
                 self.session.remote(name)?.run(&scripts::stop_service()).await?;
-                warn(&format!(
-                    "{name} keeps its keys, data and remaining pods; erase them with a newer `raftsman reset`"
-                ));
+                warn(&format!("{name} keeps its keys, data and remaining pods; erase them with `raftsman reset`"));
             }
             Cleanup::Skip(_) => {}
         }

@@ -156,7 +156,10 @@ mod tests {
 
         assert!(check_encryption(&file, detected(BackendName::Vxlan)).is_err());
         assert!(check_encryption(&file, detected(BackendName::Wireguard)).is_ok());
-        assert!(check_encryption(&file, None).is_ok(), "an older cluster upgrades unchanged");
+        assert!(
+            check_encryption(&file, None).is_ok(),
+            "a cluster that was not created by deploy has no detected settings"
+        );
 
         file.network.backend = Some(BackendName::Vxlan);
         assert!(check_encryption(&file, detected(BackendName::Vxlan)).is_ok());

@@ -31,7 +31,7 @@ pub async fn has_distant_masters(session: &Session<'_>, observed: &Observed) -> 
     }
 
     let surveys = try_join_all(surveys).await?;
-    let longest = surveys.iter().flatten().filter_map(|survey| survey.report.round_trip).max().unwrap_or_default();
+    let longest = surveys.iter().filter_map(|survey| survey.report.round_trip).max().unwrap_or_default();
     if longest <= MAX_LAN_ROUND_TRIP {
         return Ok(false);
     }

@@ -41,11 +41,6 @@ pub async fn detect(session: &Session<'_>, observed: &Observed) -> anyhow::Resul
         surveys.extend(try_join_all(running).await?);
     }
 
-    let Some(surveys) = surveys.into_iter().collect::<Option<Vec<_>>>() else {
-        warn("the binary to install cannot test the network; set network.backend unless the nodes share a link");
-        return Ok(None);
-    };
-
     let choice = choice::choose(file, &surveys).map_err(problem::report)?;
     choice.warnings.iter().for_each(|warning| warn(warning));
     session.progress.report("network", &choice.to_string());
@@ -67,24 +62,21 @@ fn request(file: &ClusterFile, observed: &Observed, host: &HostEntry, group: &[&
     }
 }
 
-/// `None` if the binary predates surveys.
 async fn survey(
     session: &Session<'_>,
     observed: &Observed,
     host: &HostEntry,
     request: Request,
-) -> anyhow::Result<Option<HostSurvey>> {
-    let Some(binary) = observed.binaries.get(&host.name) else { return Ok(None) };
+) -> anyhow::Result<HostSurvey> {
+    let binary = observed.binaries.get(&host.name).with_context(|| format!("{}: not connected", host.name))?;
 
     let mut script = Script::default();
     script.set("binary", &binary.path).set("survey", COMMAND).set("request", &serde_json::to_string(&request)?);
-    script.code(
-        r#"if "$binary" help "$survey" >/dev/null 2>&1; then "$binary" "$survey" "$request"; else echo null; fi"#,
-    );
+    script.code(r#""$binary" "$survey" "$request""#);
 
     let failed = || format!("{}: failed to test the network", host.name);
     let output = session.remote(&host.name)?.run(&script).await.with_context(failed)?;
-    let report: Option<_> = serde_json::from_str(&output).with_context(failed)?;
+    let report = serde_json::from_str(&output).with_context(failed)?;
 
-    Ok(report.map(|report| HostSurvey { name: host.name.clone(), peers: request.peers, report }))
+    Ok(HostSurvey { name: host.name.clone(), peers: request.peers, report })
 }

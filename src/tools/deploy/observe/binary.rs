@@ -4,13 +4,8 @@ use super::HostFacts;
 use crate::input::Binary;
 use crate::problem::Problem;
 use crate::remote::{Remote, RemoteError, Script, paths};
+use raftsman_api::release::{OLDEST_RELEASE, is_too_old};
 use raftsman_config::HostConfig;
-
-/// The feature level of the last release without `raftsman deploy`.
-const LEVEL_BEFORE_DEPLOY: u32 = 2;
-/// What `--version` prints in all releases before 0.2.0, and the feature level of the last of them.
-const VERSION_0_1: &str = "raftsman 0.1.0";
-const LEVEL_OF_0_1: u32 = 3;
 
 /// The wanted binary, as it is on a host.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -20,27 +15,13 @@ pub struct HostBinary {
     pub sha256: String,
     /// The output of `--version`.
     pub version: String,
-    /// The systemd unit that it asks for. Versions that predate `raftsman deploy` have none.
-    pub unit: Option<String>,
-    pub has_reset: bool,
+    /// The systemd unit that it asks for.
+    pub unit: String,
 }
 
 impl HostBinary {
     pub fn is_staged(&self) -> bool {
         self.path == paths::STAGED_BINARY
-    }
-
-    pub fn predates_deploy(&self) -> bool {
-        self.unit.is_none()
-    }
-
-    /// The highest feature level that it supports, if it is of an earlier release.
-    pub fn known_level(&self) -> Option<u32> {
-        if self.predates_deploy() {
-            return Some(LEVEL_BEFORE_DEPLOY);
-        }
-
-        (self.version == VERSION_0_1).then_some(LEVEL_OF_0_1)
     }
 }
 
@@ -63,7 +44,6 @@ pub async fn stage_binary(
     script.code(
         r#"version=$("$binary" --version)
         echo "$version" | head -n 1
-        if "$binary" reset --help >/dev/null 2>&1; then echo yes; else echo no; fi
         "$binary" systemd-unit 2>/dev/null || true"#,
     );
 
@@ -76,18 +56,31 @@ pub async fn stage_binary(
         other => other.into_problem(host),
     })?;
 
-    let mut lines = output.splitn(3, '\n');
-    let version = lines.next().filter(|version| version.starts_with("raftsman "));
+    let (version, unit) = output.split_once('\n').unwrap_or((&output, ""));
+    if is_too_old(version) {
+        let cause = format!(
+            "{} is {version}, and this command installs nothing older than {OLDEST_RELEASE}",
+            binary.path.display()
+        );
+        return Err(Problem::new(
+            host,
+            cause,
+            "Pass a newer --binary. To return to that release, restore a backup with it.",
+        ));
+    }
+    if !version.starts_with("raftsman ") || unit.is_empty() {
+        return Err(unusable("it is not raftsman"));
+    }
+
     Ok(HostBinary {
         path: path.to_owned(),
         sha256: binary.sha256.clone(),
-        version: version.ok_or_else(|| unusable("it is not raftsman"))?.to_owned(),
-        has_reset: lines.next() == Some("yes"),
-        unit: lines.next().filter(|unit| !unit.is_empty()).map(str::to_owned),
+        version: version.to_owned(),
+        unit: unit.to_owned(),
     })
 }
 
-/// Checks that the binary can parse `config`: older versions reject fields that they do not know.
+/// Checks that the binary can parse `config`: after a rollback, it rejects the fields that it does not know.
 ///
 /// Released versions have no command for this. Every version parses a configuration without roles, and then refuses to
 /// serve it.

@@ -5,6 +5,7 @@ use crate::remote::{Remote, RemoteError, paths};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ipnet::IpNet;
+use raftsman_api::release::{Release, is_too_old};
 use raftsman_config::{ClusterFile, ConfigFileError, HostConfig};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -27,7 +28,13 @@ pub struct InstalledBinary {
     pub sha256: String,
     /// The output of `--version`.
     pub version: String,
-    pub has_reset: bool,
+}
+
+impl InstalledBinary {
+    /// Whether it runs, and is of a release that this command may use.
+    pub fn is_supported(&self) -> bool {
+        Release::parse(&self.version).is_some() && !is_too_old(&self.version)
+    }
 }
 
 #[derive(Debug, Clone, Default)]
@@ -71,6 +78,10 @@ pub struct HostFacts {
     pub manifests: BTreeMap<String, String>,
     pub installed: Option<InstalledBinary>,
     pub service: Service,
+    /// The output of `--version` of the service's process, whose binary may have been replaced since it started.
+    pub running_version: Option<String>,
+    /// Pods outlive the service.
+    pub has_running_pods: bool,
     pub is_enabled: bool,
     pub restart_pending: bool,
 }
@@ -146,14 +157,15 @@ fn parse(output: &str, local_time: RangeInclusive<i64>) -> Result<HostFacts, Con
             path,
             sha256: text("binary-sha256"),
             version: text("binary-version"),
-            has_reset: flag("has-reset"),
         }),
         service: match (text("state").as_str(), optional("running-sha256")) {
-            // A binary that does not notify systemd stays `activating` while it serves.
+            // A master is `activating` while it replays its log.
             ("active" | "activating" | "reloading", Some(sha256)) => Service::Running(sha256),
             ("inactive" | "failed" | "", _) => Service::Stopped,
             _ => Service::Changing,
         },
+        running_version: optional("running-version").filter(|version| version.starts_with("raftsman ")),
+        has_running_pods: flag("has-running-pods"),
         is_enabled: flag("is-enabled"),
         restart_pending: flag("restart-pending"),
     })

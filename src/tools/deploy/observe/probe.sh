@@ -87,6 +87,11 @@ file ca "$pki/ca.crt"
 file certificate "$pki/host.crt"
 flag has-ca-key test -f "$pki/ca.key"
 flag has-formed test -f "$pki/masters.json"
+# A supervisor's arguments name its pod's directory.
+if cat /proc/[0-9]*/cmdline 2>/dev/null | tr '\0' '\n' | awk -v pods="$data_dir/node/" '
+  previous == "pod-supervisor" && index($0, pods) == 1 { found = 1 } { previous = $0 } END { exit !found }'; then
+  fact has-running-pods yes
+fi
 flag restart-pending test -e "$restart_pending"
 [ ! -d "$manifests" ] || (cd "$manifests" && find . -type f ! -name '.*' -exec sha256sum {} +) | sed 's/^/manifest /'
 
@@ -95,7 +100,6 @@ if [ -f "$binary" ]; then
   fact binary "$binary"
   fact binary-sha256 "$(checksum "$binary")"
   fact binary-version "$("$binary" --version 2>/dev/null || true)"
-  flag has-reset "$binary" reset --help
 fi
 
 if [ -d /run/systemd/system ] && command -v systemctl >/dev/null; then
@@ -103,5 +107,8 @@ if [ -d /run/systemd/system ] && command -v systemctl >/dev/null; then
   flag is-enabled systemctl is-enabled raftsman
   fact state "$(systemctl show --property ActiveState --value raftsman)"
   process=/proc/$(systemctl show --property MainPID --value raftsman)/exe
-  [ ! -e "$process" ] || fact running-sha256 "$(checksum "$process")"
+  if [ -e "$process" ]; then
+    fact running-sha256 "$(checksum "$process")"
+    fact running-version "$("$process" --version 2>/dev/null | head -n 1)"
+  fi
 fi

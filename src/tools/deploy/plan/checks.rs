@@ -1,6 +1,6 @@
 //! Checks on the hosts of the cluster file that need neither the new binary nor the API.
 
-use super::{files, ports, settings};
+use super::{files, ports, settings, upgrade};
 use crate::input::{Input, LocalState};
 use crate::observe::HostFacts;
 use crate::problem::Problem;
@@ -31,7 +31,7 @@ pub fn check_hosts(input: &Input, local: &LocalState, all: &Facts) -> Vec<Proble
     let known_cas: Vec<&String> =
         own.filter_map(|facts| facts.ca_certificate.as_ref()).chain(&local.ca_certificate).collect();
 
-    let mut problems = Vec::new();
+    let mut problems = Vec::from_iter(upgrade::check_window(&input.file.cluster, all));
     // The old cluster's hosts, credentials and retired token keys would all be valid in the new one.
     if local.is_used && id.is_none() && all.len() == input.file.hosts.len() {
         let cause = "the local CA belongs to a cluster that has run, but no host in the file is part of it";

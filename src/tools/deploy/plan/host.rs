@@ -39,7 +39,7 @@ impl Planner<'_> {
             None => {
                 reasons.extend(host.roles.iter().map(|role| format!("{role:?}").to_lowercase()));
                 reasons.push(binary.version.clone());
-                HostConfig { timing: file.timing, ..self.new_config(host, binary) }
+                HostConfig { timing: file.timing, ..self.new_config(host) }
             }
             Some(current) => {
                 if roles::needs_reinstall(host, current) {
@@ -102,20 +102,16 @@ impl Planner<'_> {
         })
     }
 
-    fn new_config(&self, host: &HostEntry, binary: &HostBinary) -> HostConfig {
+    fn new_config(&self, host: &HostEntry) -> HostConfig {
         let file = &self.input.file;
         let mut config = file.host_config(host, &self.observed.cluster_id);
         config.network.detected = self.observed.network;
-        if binary.predates_deploy() && (file.kubelet.allowed_unsafe_sysctls.is_none() || !config.has_role(Role::Node)) {
-            // A default of new hosts that such a binary would reject.
-            config.kubelet.allowed_unsafe_sysctls = None;
-        }
         config
     }
 
     /// The unit to install. A host that has the wanted binary from the Debian package keeps the package's unit.
     fn unit_change(&mut self, name: &str, facts: &HostFacts, binary: &HostBinary) -> Option<String> {
-        let wanted = unit::render(binary.unit.as_deref(), &self.input.file.config_dir, &self.input.file.data_dir);
+        let wanted = unit::render(&binary.unit, &self.input.file.config_dir, &self.input.file.data_dir);
         let is_packaged = binary.path == paths::PACKAGED_BINARY && wanted.contains(" /etc/raftsman/config.yaml");
         if is_packaged || facts.unit.as_ref() == Some(&wanted) {
             return None;

@@ -11,10 +11,12 @@ mod step;
 #[cfg(test)]
 mod tests;
 mod timing;
+mod upgrade;
 
 pub use addresses::{ClaimedAddress, address_probes};
 pub use checks::{Facts, check_hosts, cluster_id};
 pub use step::{Cleanup, HostChange, ManifestChange, Removal, Step};
+pub use upgrade::UpgradeCheck;
 
 use crate::input::{Input, sha256};
 use crate::inventory::{HostAccess, Inventory};
@@ -32,7 +34,7 @@ pub enum LeavingHost {
     Unreachable(Problem),
     /// It no longer has this host's configuration.
     Gone,
-    /// With the path of a binary that has `reset`, if there is one.
+    /// With the path of a binary that can reset it, if there is one.
     Configured(Option<String>),
 }
 
@@ -64,6 +66,8 @@ pub struct Plan {
     pub upcoming: Vec<Step>,
     /// The host that the steps reset to change its roles. They remove no other.
     pub reinstalled_host: Option<String>,
+    /// Set if a host moves to a later release.
+    pub upgrade_check: Option<UpgradeCheck>,
 }
 
 pub fn plan(input: &Input, observed: &Observed) -> Result<Plan, Vec<Problem>> {
@@ -75,6 +79,7 @@ pub fn plan(input: &Input, observed: &Observed) -> Result<Plan, Vec<Problem>> {
         None => planner.stopped_cluster(),
     }
     planner.check_timing_change();
+    planner.plan.upgrade_check = upgrade::needed_check(observed);
     planner.plan.warnings.extend(trial_warning(observed));
     planner.plan.warnings.extend(addresses::routed_pool_warning(&input.file, &observed.facts));
 
@@ -209,11 +214,7 @@ impl<'a> Planner<'a> {
         self.push_all(Step::RollMasters, masters);
         self.plan.steps.extend(new_masters.into_iter().map(|change| Step::AddMaster(Box::new(change))));
 
-        // A master of a release without add-ons would store them unencrypted, so none may be left.
-        let removes_master = removals.iter().any(|removal| removal.member.is_some());
-        if !removes_master {
-            self.copy_manifests();
-        }
+        self.copy_manifests();
 
         self.start(down_nodes);
         self.push_all(Step::AwaitReady, unready_nodes);
@@ -224,9 +225,6 @@ impl<'a> Planner<'a> {
         self.push_all(Step::AwaitReady, added);
 
         self.plan.steps.extend(removals.into_iter().map(Step::Remove));
-        if removes_master {
-            self.copy_manifests();
-        }
     }
 
     /// No node may become newer than a master, and the binary of a skipped master is unknown.
@@ -276,22 +274,6 @@ impl<'a> Planner<'a> {
                 self.plan
                     .warnings
                     .push(format!("{} is not removed while {} is unreachable", removal.name, skipped.name));
-            }
-        }
-    }
-
-    /// A master does not start with a binary below the cluster level.
-    fn check_level(&mut self, view: &ClusterView) {
-        // A member that never started has reported no level, which says nothing about the cluster's.
-        let Some(cluster_level) = view.members.iter().filter_map(|member| member.level).min() else { return };
-
-        for HostEntry { name, .. } in self.hosts(Role::Master) {
-            let staged = self.observed.binaries.get(name).filter(|binary| binary.is_staged());
-            let supported_level = staged.and_then(|binary| binary.known_level());
-
-            if supported_level.is_some_and(|level| level < cluster_level) {
-                let remedy = "Use a newer one. To go back, restore a backup from before the upgrade.";
-                self.fail(name, "the binary to install is too old for the cluster level", remedy);
             }
         }
     }
@@ -372,10 +354,6 @@ impl<'a> Planner<'a> {
 
         let mut changes = Vec::new();
         for HostEntry { name, .. } in self.hosts(Role::Master) {
-            if !wanted.is_empty() && self.observed.binaries.get(name).is_some_and(HostBinary::predates_deploy) {
-                self.fail(name, "the binary to install ignores `manifests`", "Use a newer one, or omit `manifests`.");
-            }
-
             let Some(HostFacts { manifests: present, .. }) = self.observed.facts.get(name) else { continue };
             let outdated = wanted.iter().filter(|(path, sha256)| present.get(**path) != Some(*sha256));
             let write: Vec<String> = outdated.map(|(path, _)| (*path).clone()).collect();

@@ -41,8 +41,7 @@ pub(super) fn warnings(
         return warnings;
     }
 
-    // A release without `reset` does not listen on these ports either.
-    let is_listening = facts.service != Service::Stopped && facts.installed.as_ref().is_none_or(|it| it.has_reset);
+    let is_listening = facts.service != Service::Stopped;
     let current = facts.config.as_ref().filter(|_| is_listening).map(|config| optional_ports(&config.kubelet));
     for OptionalPort { port, purpose, field } in optional_ports(kubelet) {
         let is_own = current.iter().flatten().any(|own| own.port == port);

@@ -62,9 +62,7 @@ impl<'a> Planner<'a> {
         if host.id.is_some() {
             return self.fail(name, "cannot keep its `id` with other roles", "Omit `id`.");
         }
-        let Some(binary) = self.observed.binaries.get(name).filter(|binary| binary.has_reset) else {
-            return self.fail(name, "the binary to install cannot change roles", "Use a newer one.");
-        };
+        let Some(binary) = self.observed.binaries.get(name) else { return };
 
         match plan(self.input, &after_removal(self.observed, name)) {
             Ok(next) => self.plan.upcoming = next.steps,

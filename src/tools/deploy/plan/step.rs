@@ -61,7 +61,7 @@ impl ManifestChange {
 pub enum Cleanup {
     /// `raftsman reset`, with the binary at this path.
     Reset(String),
-    /// No binary that has `reset` is available.
+    /// No binary that could reset it runs there.
     StopService,
     /// The machine is left alone, for this reason.
     Skip(String),
@@ -157,7 +157,7 @@ impl Removal {
         actions.extend(self.stranded_claims.iter().map(|claim| format!("strand the volume of {claim}")));
         actions.push(match &self.cleanup {
             Cleanup::Reset(_) => "reset the machine".to_owned(),
-            Cleanup::StopService => "only stop its service, as the binary has no `reset`".to_owned(),
+            Cleanup::StopService => "only stop its service, as no raftsman binary runs there".to_owned(),
             Cleanup::Skip(reason) => format!("leave the machine alone: {reason}"),
         });
         actions.extend(self.master_files.iter().map(|file| format!("delete {}", file.path.display())));

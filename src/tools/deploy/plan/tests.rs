@@ -1,4 +1,5 @@
 mod changes;
+mod upgrade;
 
 use super::*;
 use crate::input::{Binary, LocalState};
@@ -105,8 +106,7 @@ impl Fixture {
                 path: paths::STAGED_BINARY.to_owned(),
                 sha256: "one".to_owned(),
                 version: "v1".to_owned(),
-                unit: Some(SYSTEMD_UNIT.to_owned()),
-                has_reset: true,
+                unit: SYSTEMD_UNIT.to_owned(),
             });
         }
     }
@@ -262,8 +262,6 @@ fn running_node_is_warned_only_of_ports_that_are_not_its_own() {
     assert!(fixture.port_warnings().is_empty());
     fixture.edit("m1 n1", "kubelet: { proxyHealthzPort: 9000 }");
     assert_eq!(fixture.port_warnings(), ["n1: TCP port 9000"]);
-    fixture.facts("n1").installed = Some(InstalledBinary { has_reset: false, ..Default::default() });
-    assert_eq!(fixture.port_warnings(), ["n1: TCP port 10250", "n1: TCP port 9000"]);
 }
 
 #[test]
@@ -428,15 +426,6 @@ fn packaged_host_is_adopted_without_a_restart() {
 }
 
 #[test]
-fn older_binary_gets_no_new_defaults_and_no_manifests() {
-    let mut fixture = Fixture::empty("m1");
-    fixture.binary("m1").unit = None;
-    assert_eq!(fixture.change("m1").config.kubelet.allowed_unsafe_sysctls, None);
-    fixture.input.manifests.insert("a.yaml".to_owned(), String::new());
-    assert_eq!(fixture.problems(), ["m1: the binary to install ignores `manifests`"]);
-}
-
-#[test]
 fn only_changed_manifests_are_copied() {
     let mut fixture = Fixture::running("m1 n1", "");
     fixture.input.manifests = ["same", "changed"].map(|path| (path.to_owned(), path.to_owned())).into();
@@ -485,49 +474,10 @@ fn ready_masters_restart_one_at_a_time_whatever_systemd_reports() {
 }
 
 #[test]
-fn manifests_wait_until_no_master_runs_the_old_binary() {
+fn manifests_are_copied_after_the_masters_have_restarted() {
     let mut fixture = Fixture::running("m1 m2", "");
     fixture.input.manifests.insert("a.yaml".to_owned(), String::new());
     fixture.upgrade("m1 m2");
+
     assert!(matches!(fixture.try_plan().unwrap().steps[..], [Step::RollMasters(_), Step::CopyManifests(_)]));
-    fixture.edit("m1", "");
-    let steps = fixture.try_plan().unwrap().steps;
-    assert!(matches!(steps[..], [Step::RollMasters(_), Step::Remove(_), Step::CopyManifests(_)]), "{steps:?}");
-    fixture.observed.view = None;
-    fixture.facts("m1").listening_ports = vec![6444];
-    assert_eq!(fixture.lines(), ["wait for a quorum, then plan the rest"]);
-}
-
-#[test]
-fn rollback_is_refused_once_the_cluster_level_has_risen() {
-    let mut fixture = Fixture::running("m1", "");
-    fixture.upgrade("m1");
-    fixture.binary("m1").unit = None;
-    fixture.view().members[0].level = Some(2);
-    assert_eq!(fixture.lines(), ["m1: restart (binary: v1, systemd unit)"]);
-    fixture.view().members[0].level = Some(3);
-    assert_eq!(fixture.problems(), ["m1: the binary to install is too old for the cluster level"]);
-}
-
-#[test]
-fn rollback_to_release_0_1_is_refused_at_level_4() {
-    let mut fixture = Fixture::running("m1", "");
-    fixture.upgrade("m1");
-    fixture.binary("m1").version = "raftsman 0.1.0".to_owned();
-
-    fixture.view().members[0].level = Some(3);
-    assert_eq!(fixture.lines(), ["m1: restart (binary: raftsman 0.1.0)"]);
-
-    fixture.view().members[0].level = Some(4);
-    assert_eq!(fixture.problems(), ["m1: the binary to install is too old for the cluster level"]);
-}
-
-#[test]
-fn a_member_without_a_level_does_not_allow_a_rollback() {
-    let mut fixture = Fixture::running("m1 m2", "");
-    fixture.upgrade("m1");
-    fixture.binary("m1").unit = None;
-    fixture.view().members[0].level = Some(3);
-    fixture.view().members[1].level = None;
-    assert_eq!(fixture.problems(), ["m1: the binary to install is too old for the cluster level"]);
 }

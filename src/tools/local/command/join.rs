@@ -165,11 +165,7 @@ pub async fn remove(cluster: &mut LocalCluster, name: &str) -> anyhow::Result<()
     remove_all(&cluster.host_dir(&host))?;
 
     if host.is_node() {
-        match raftsman_cli::pki::revoke_node(&api, name).await {
-            // Masters of earlier versions have no revocation.
-            Err(error) if error.code() != Some(404) => return Err(error.into()),
-            _ => {}
-        }
+        raftsman_cli::pki::revoke_node(&api, name).await?;
         match api.write(Method::DELETE, &format!("/api/v1/nodes/{name}"), "application/json", &json!({})).await {
             Err(error) if error.code() != Some(404) => return Err(error.into()),
             _ => {}

@@ -21,6 +21,7 @@ mod sample_images;
 mod selection;
 pub mod status;
 pub mod up;
+mod upgrade_check;
 pub mod wait;
 
 pub use candidates::candidates;

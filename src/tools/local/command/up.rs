@@ -5,13 +5,14 @@ use crate::command::progress::Progress;
 use crate::command::restore::Backup;
 use crate::command::{
     ClusterFlags, ClusterLocation, backend, cluster_dir, down, federation, gateway, image, join, preflight, restart,
-    sample, status, wait,
+    sample, status, upgrade_check, wait,
 };
 use crate::net::{Egress, Links, Namespaces};
 use crate::plan::{LocalCluster, choose_ranges};
 use anyhow::{Context, bail};
 use clap::Args;
 use futures::future::LocalBoxFuture;
+use raftsman_cli::check::UpgradeGate;
 use raftsman_cli::machine::PLAN_FILE;
 use raftsman_client::connect::Cluster;
 use raftsman_config::{BackendName, GatewayClasses, Registries, Role};
@@ -21,6 +22,7 @@ use std::time::Duration;
 
 /// Size, location and contents of the cluster.
 #[derive(Debug, Args)]
+#[command(mut_arg("ignore_findings", |flag| flag.requires("upgrade")))]
 pub struct UpOptions {
     #[command(flatten)]
     pub(crate) cluster_flags: ClusterFlags,
@@ -77,9 +79,12 @@ pub struct UpOptions {
     /// Do not deploy the sample
     #[arg(long)]
     no_sample: bool,
-    /// Restart the hosts that run another binary than this one, one at a time; pods keep running
+    /// Restart the hosts that run another binary than this one, one at a time; pods keep running. Stops first if
+    /// `raftsman check --upgrade` has a finding
     #[arg(long)]
     upgrade: bool,
+    #[command(flatten)]
+    gate: UpgradeGate,
     /// Fail if the cluster is not ready after this many seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 180)]
     timeout: u64,
@@ -109,6 +114,13 @@ async fn start_all(options: &UpOptions) -> anyhow::Result<ExitCode> {
     preflight::require_root()?;
     let location = options.cluster_flags.location_or_default()?;
     let members = federation::member_locations(&location, options.federation.unwrap_or(1))?;
+
+    // All clusters first, so that a member's finding does not leave a federation half upgraded.
+    for location in std::iter::once(&location).chain(&members) {
+        let checked = upgrade_check::run(location, options.upgrade.then_some(options.gate)).await;
+        checked.with_context(|| format!("cluster {:?} was not changed", location.name))?;
+    }
+
     start_or_repair(options, &location, None).await?;
     for member in &members {
         raftsman_client::outln!();
@@ -501,6 +513,14 @@ mod tests {
         assert_eq!(parse(&["up", "--gateway", "--no-sample"]), Some(Some(GatewayClasses::Default)));
         assert_eq!(parse(&["up", "--gateway=nginx"]), Some(Some(GatewayClasses::Nginx)));
         assert_eq!(parse(&["up", "--gateway=traefik"]), None);
+    }
+
+    #[test]
+    fn findings_are_ignored_only_in_an_upgrade() {
+        let is_valid = |flags: &[&str]| <Cli as clap::Parser>::try_parse_from(flags).is_ok();
+
+        assert!(is_valid(&["up", "--upgrade", "--ignore-findings"]));
+        assert!(!is_valid(&["up", "--ignore-findings"]));
     }
 
     #[test]

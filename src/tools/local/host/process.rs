@@ -30,6 +30,8 @@ pub struct HostProcess {
     dir: PathBuf,
     netns: PathBuf,
     cgroups: Cgroups,
+    /// Holds no container, which could pose as a supervisor to have its binary run.
+    supervisors: Cgroups,
     /// How long to wait for the last thread of an exiting process.
     exit_timeout: Duration,
 }
@@ -41,6 +43,7 @@ impl HostProcess {
             dir: cluster.host_dir(host),
             netns: namespaces.path(&cluster.link_name(host)),
             cgroups: Cgroups::at(&cluster.host_cgroup(host))?,
+            supervisors: Cgroups::at(&format!("{}/pods/supervisors", cluster.host_cgroup(host)))?,
             exit_timeout: STOP_TIMEOUT,
         })
     }
@@ -67,6 +70,19 @@ impl HostProcess {
         let running = self.pid().and_then(|pid| identity(Path::new(&format!("/proc/{pid}/exe"))));
 
         running.is_some() && running == identity(binary)
+    }
+
+    /// The output of `--version` of what runs on the host: its own process, or else the supervisor of one of its pods.
+    pub fn running_version(&self) -> anyhow::Result<Option<String>> {
+        let supervisor = || self.supervisors.pids().into_iter().find(|pid| is_supervisor(*pid));
+        let Some(pid) = self.pid().or_else(supervisor) else { return Ok(None) };
+
+        // The link works even if the file has since been replaced.
+        match std::process::Command::new(format!("/proc/{pid}/exe")).arg("--version").output() {
+            Ok(output) => Ok(Some(String::from_utf8_lossy(&output.stdout).into_owned())),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(error).with_context(|| format!("read the version of host {}", self.name)),
+        }
     }
 
     /// The pid in the pid file.
@@ -194,6 +210,12 @@ impl HostProcess {
     }
 }
 
+fn is_supervisor(pid: i32) -> bool {
+    let arguments = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+
+    arguments.split(|byte| *byte == 0).nth(1) == Some(raftsman_runtime::supervisor::COMMAND.as_bytes())
+}
+
 /// The master's process, if the host whose pid file names `host_pid` has both roles.
 pub fn child_master(host_pid: i32) -> Option<i32> {
     let entries = std::fs::read_dir("/proc").ok()?.flatten();
@@ -317,6 +339,7 @@ os.waitpid(pid, 0)
             name: "m1".to_owned(),
             dir: dir.path().to_owned(),
             netns: PathBuf::new(),
+            supervisors: Cgroups::in_hierarchies(Vec::new(), "supervisors"),
             cgroups: Cgroups::in_hierarchies(vec![dir.path().to_owned()], ""),
             // Turns a wait into an immediate error.
             exit_timeout: Duration::ZERO,

@@ -56,7 +56,7 @@ impl IpForwarding {
         Ok(())
     }
 
-    /// An empty file, which version 0.1 writes, counts in every namespace.
+    /// A file that is empty or unreadable counts in every namespace, as its cluster may need the setting.
     fn has_users(&self, namespace: &str) -> bool {
         let files = std::fs::read_dir(&self.users).into_iter().flatten().flatten();
         let mut records = files.map(|file| std::fs::read_to_string(file.path()).unwrap_or_default());
