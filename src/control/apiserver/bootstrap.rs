@@ -2,7 +2,6 @@
 //! recreated.
 
 use crate::ApiConfig;
-use crate::http::{KUBERNETES_LABELS, LABEL_SCHEME_ANNOTATION};
 use crate::write::{Api, Caller, Target, WriteOptions};
 use raftsman_api::volumes::{DEFAULT_CLASS_ANNOTATION, LOCAL_PATH, LOCAL_PATH_CLASS};
 use raftsman_apimachinery::status::Status;
@@ -42,11 +41,7 @@ pub fn bootstrap_objects(config: &ApiConfig) -> Result<Vec<(Key, Value)>, Status
     let mut objects = Vec::new();
 
     for name in NAMESPACES {
-        let mut namespace = json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": name } });
-        if *name == "kube-system" {
-            // This namespace is created only once, so existing clusters keep the labels that their queries use.
-            namespace["metadata"]["annotations"] = json!({ LABEL_SCHEME_ANNOTATION: KUBERNETES_LABELS });
-        }
+        let namespace = json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": name } });
         objects.push((key("namespaces", "", name), namespace));
     }
 
@@ -113,7 +108,7 @@ fn dns_service(config: &ApiConfig, view: &View) -> Option<(Key, Value)> {
         return None;
     }
 
-    // With `service-proxy-name`, nodes of every release leave the address to their resolver.
+    // With `service-proxy-name`, nodes leave the address to their resolver.
     let labels = json!({ "k8s-app": "kube-dns", "service.kubernetes.io/service-proxy-name": "raftsman-dns" });
     let ports =
         json!([{ "name": "dns", "protocol": "UDP", "port": 53 }, { "name": "dns-tcp", "protocol": "TCP", "port": 53 }]);

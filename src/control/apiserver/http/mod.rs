@@ -51,7 +51,7 @@ pub use connected::{ClientGuard, ConnectedClients};
 pub use discovery::local_group_versions;
 pub(crate) use handler::{Handler, RequestContext};
 pub(crate) use logs::searched_resource;
-pub(crate) use metrics::{KUBERNETES_LABELS, LABEL_SCHEME_ANNOTATION, Metrics};
+pub(crate) use metrics::Metrics;
 pub use operations::{Operation, Operations};
 pub(crate) use params::Params;
 pub(crate) use path::{Path, parse};

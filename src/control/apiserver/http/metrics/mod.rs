@@ -4,7 +4,7 @@ mod requests;
 mod scrape;
 mod slis;
 
-pub(crate) use requests::{KUBERNETES_LABELS, LABEL_SCHEME_ANNOTATION, LabelScheme, RequestLabels};
+pub(crate) use requests::RequestLabels;
 
 use raftsman_resources::registry::Kinds;
 use raftsman_util::metrics::{Counter, Gauge, Histogram, Registry};
@@ -133,8 +133,8 @@ impl Metrics {
     }
 
     /// Renders the metrics in the Prometheus text format.
-    fn render(&self, scheme: LabelScheme) -> String {
-        [self.requests.render(scheme), self.registry.encode()].concat()
+    fn render(&self) -> String {
+        [self.requests.render(), self.registry.encode()].concat()
     }
 }
 
@@ -150,8 +150,8 @@ mod tests {
         vip.record_request("get", "", 200, None);
         let admitted = [vip.admit_unauthenticated(1), vip.admit_unauthenticated(1), own.admit_unauthenticated(1)];
         assert_eq!(admitted.each_ref().map(Option::is_some), [true, false, true]);
-        let text = own.render(LabelScheme::Legacy);
-        assert!(text.contains("apiserver_request_total{verb=\"get\",resource=\"\",code=\"200\"} 1\n"), "{text}");
+        let text = own.render();
+        assert!(text.contains("verb=\"GET\",version=\"\"} 1\n"), "{text}");
         assert!(text.contains("\nraftsman_stranger_requests 2\n"), "{text}");
     }
 }

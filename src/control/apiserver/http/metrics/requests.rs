@@ -1,4 +1,4 @@
-//! Request counts and latencies. Each request is recorded once; the label scheme is applied on a scrape.
+//! Request counts and latencies. Each request is recorded once; a scrape derives kube-apiserver's metrics.
 //!
 //! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/endpoints/metrics/metrics.go`.
 
@@ -6,48 +6,19 @@ use crate::http::path::ResourcePath;
 use http::HeaderMap;
 use http::header::CONTENT_TYPE;
 use parking_lot::Mutex;
-use raftsman_apimachinery::value::At;
 use raftsman_resources::kind::KindInfo;
 use raftsman_resources::registry::Kinds;
-use raftsman_state::{Key, Resource, View};
 use raftsman_util::metrics::{Histogram, HistogramSnapshot, Registry};
-use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// On the namespace `kube-system`. With the value [`KUBERNETES_LABELS`], request metrics have kube-apiserver's labels.
-pub(crate) const LABEL_SCHEME_ANNOTATION: &str = "raftsman.io/request-metric-labels";
-pub(crate) const KUBERNETES_LABELS: &str = "kubernetes";
-
 /// Upper bounds in seconds. Kubernetes' latency objectives select the buckets 1, 5 and 30.
 const DURATION_BUCKETS: [f64; 13] = [0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0, 10.0, 30.0, 60.0];
-/// How many of [`DURATION_BUCKETS`] the legacy scheme has. A quantile over masters with different buckets is wrong.
-const LEGACY_BUCKET_COUNT: usize = 10;
 
 /// Verbs and codes whose series start at zero. The stock rules add errors to slow requests, so without an error series
 /// they have no result, and slow requests alone raise no alert.
 const ALWAYS_PRESENT: [(&str, u16); 3] = [("get", 500), ("create", 500), ("get", 429)];
-
-/// The labels of `apiserver_request_total` and `apiserver_request_duration_seconds`. Serving both schemes at once would
-/// count every request twice in a sum.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum LabelScheme {
-    /// `verb="LIST"`, with group, version, subresource and scope.
-    Kubernetes,
-    /// `verb="list"`, with the resource only. Clusters created without the annotation keep it.
-    Legacy,
-}
-
-impl LabelScheme {
-    pub(crate) fn of_cluster(view: &View) -> Self {
-        let namespace = view.get(&Key::new(&Resource::from("namespaces"), "", "kube-system"));
-        let namespace: Value =
-            namespace.and_then(|object| serde_json::from_slice(&object.json()).ok()).unwrap_or_default();
-        let value = namespace.at("metadata.annotations").get(LABEL_SCHEME_ANNOTATION).and_then(Value::as_str);
-        if value == Some(KUBERNETES_LABELS) { Self::Kubernetes } else { Self::Legacy }
-    }
-}
 
 /// A request's metric labels. No value comes from the request's text, so clients cannot create series at will.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -177,7 +148,7 @@ impl Requests {
         }
     }
 
-    pub(super) fn render(&self, scheme: LabelScheme) -> String {
+    pub(super) fn render(&self) -> String {
         let mut counts = Counts::new();
         let mut latencies = Latencies::new();
         for (labels, RequestStats { codes, durations }) in &*self.series.lock() {
@@ -188,25 +159,19 @@ impl Requests {
             }
         }
 
-        let mut registry = Registry::default();
-        match scheme {
-            LabelScheme::Kubernetes => {
-                counts.extend(ALWAYS_PRESENT.map(|(verb, code)| Count {
-                    labels: RequestLabels::unscoped(verb, "other"),
-                    code,
-                    count: 0,
-                }));
-                declare_kubernetes(&mut registry, &counts, &latencies);
-            }
-            LabelScheme::Legacy => declare_legacy(&mut registry, &counts, &latencies),
+        for (verb, code) in ALWAYS_PRESENT {
+            counts.push(Count { labels: RequestLabels::unscoped(verb, "other"), code, count: 0 });
         }
+
+        let mut registry = Registry::default();
+        declare_all_requests(&mut registry, &counts, &latencies);
         declare_service_levels(&mut registry, &counts, &latencies);
 
         registry.encode()
     }
 }
 
-fn declare_kubernetes(registry: &mut Registry, counts: &Counts, latencies: &Latencies) {
+fn declare_all_requests(registry: &mut Registry, counts: &Counts, latencies: &Latencies) {
     let labels = ["code", "component", "group", "resource", "scope", "subresource", "verb", "version"];
     let help = "Requests by verb, resource and code.";
     registry.const_counters("apiserver_request_total", help, labels, kubernetes_counts(counts, |_, _| true));
@@ -216,20 +181,6 @@ fn declare_kubernetes(registry: &mut Registry, counts: &Counts, latencies: &Late
     registry.const_histograms("apiserver_request_duration_seconds", help, labels, series);
 }
 
-fn declare_legacy(registry: &mut Registry, counts: &Counts, latencies: &Latencies) {
-    let mut totals: BTreeMap<(&str, &str, u16), u64> = BTreeMap::new();
-    for Count { labels, code, count } in counts {
-        *totals.entry((labels.verb, labels.resource, *code)).or_default() += count;
-    }
-    let help = "Requests by verb, resource and code (legacy labels).";
-    registry.const_counters("apiserver_request_total", help, ["verb", "resource", "code"], totals);
-    let series = latencies.iter().map(|(labels, all)| ([labels.verb, labels.resource], with_legacy_buckets(all)));
-    let series = sum_histograms(series);
-    let help = "Response latency in seconds, excluding watches and streams (legacy labels).";
-    registry.const_histograms("apiserver_request_duration_seconds", help, ["verb", "resource"], series);
-}
-
-/// The metrics that have kube-apiserver's labels in both schemes.
 fn declare_service_levels(registry: &mut Registry, counts: &Counts, latencies: &Latencies) {
     let labels = ["component", "group", "resource", "scope", "subresource", "verb", "version"];
     let help = "Response latency of resource requests in seconds, including webhooks and queueing.";
@@ -277,12 +228,6 @@ fn sum_histograms<L: Ord>(series: impl Iterator<Item = (L, HistogramSnapshot)>) 
     totals
 }
 
-fn with_legacy_buckets(histogram: &HistogramSnapshot) -> HistogramSnapshot {
-    let slower: u64 = histogram.buckets.iter().skip(LEGACY_BUCKET_COUNT).map(|(_, count)| count).sum();
-    let buckets = histogram.buckets.iter().copied().take(LEGACY_BUCKET_COUNT).chain([(f64::INFINITY, slower)]);
-    HistogramSnapshot { buckets: buckets.collect(), sum: histogram.sum }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -301,30 +246,9 @@ mod tests {
 
     #[test]
     fn errors_of_reads_and_writes_have_series_before_the_first_one() {
-        let text = Requests::default().render(LabelScheme::Kubernetes);
+        let text = Requests::default().render();
         let errors = samples(&text, r#"apiserver_request_total{code="500""#);
         assert!(matches!(errors[..], [read, write] if read.contains("GET") && write.contains("POST")), "{text}");
-    }
-
-    #[test]
-    fn legacy_scheme_sums_over_the_labels_and_buckets_that_it_lacks() {
-        let requests = Requests::default();
-        requests.record(pods("list", "", "cluster"), 200, Some(Duration::from_secs(20)));
-        requests.record(pods("list", "", "namespace"), 200, Some(Duration::from_secs(2)));
-
-        let text = requests.render(LabelScheme::Legacy);
-        assert_eq!(
-            samples(&text, "apiserver_request_total"),
-            [r#"apiserver_request_total{verb="list",resource="pods",code="200"} 2"#]
-        );
-        assert_eq!(
-            samples(&text, "apiserver_request_duration_seconds_bucket")[8..],
-            [
-                r#"apiserver_request_duration_seconds_bucket{verb="list",resource="pods",le="1"} 0"#,
-                r#"apiserver_request_duration_seconds_bucket{verb="list",resource="pods",le="5"} 1"#,
-                r#"apiserver_request_duration_seconds_bucket{verb="list",resource="pods",le="+Inf"} 2"#,
-            ]
-        );
     }
 
     #[test]
@@ -332,7 +256,7 @@ mod tests {
         let requests = Requests::default();
         requests.record(pods("get", "proxy", "resource"), 200, None);
         requests.record(pods("create", "proxy", "resource"), 200, None);
-        let text = requests.render(LabelScheme::Kubernetes);
+        let text = requests.render();
         let totals = nonzero_samples(&text, "apiserver_request_total");
         assert!(matches!(totals[..], [line] if line.ends_with(r#"verb="CONNECT",version="v1"} 2"#)), "{text}");
     }
@@ -347,15 +271,9 @@ mod tests {
         }
 
         requests.remove_unserved(Kinds::built_in());
-        let text = requests.render(LabelScheme::Legacy);
-        assert_eq!(
-            samples(&text, "apiserver_request_total"),
-            [
-                r#"apiserver_request_total{verb="get",resource="",code="200"} 1"#,
-                r#"apiserver_request_total{verb="get",resource="other",code="200"} 1"#,
-                r#"apiserver_request_total{verb="get",resource="pods",code="200"} 2"#,
-            ]
-        );
+        let series = requests.series.lock();
+        let resources: Vec<&str> = series.keys().map(|labels| labels.resource).collect();
+        assert_eq!(resources, ["", "other", "pods", "pods"]);
     }
 
     #[test]
@@ -365,7 +283,7 @@ mod tests {
         requests.record(pods("list", "", "cluster"), 500, None);
         requests.record(pods("create", "eviction", "resource"), 429, None);
         requests.record(pods("get", "proxy", "resource"), 504, None);
-        let text = requests.render(LabelScheme::Kubernetes);
+        let text = requests.render();
         let terminations = nonzero_samples(&text, "apiserver_request_terminations_total");
         assert!(
             matches!(terminations[..], [line] if line.contains(r#"verb="LIST""#) && line.contains("429")),

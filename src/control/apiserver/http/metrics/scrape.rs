@@ -1,6 +1,5 @@
 //! The body of `/metrics`.
 
-use super::LabelScheme;
 use crate::http::Handler;
 use crate::http::version::version;
 use raftsman_apimachinery::value::At;
@@ -21,7 +20,7 @@ impl Handler {
         declare_api_services(&mut registry, &view);
 
         [
-            self.metrics.render(LabelScheme::of_cluster(&view)),
+            self.metrics.render(),
             self.fairness.metrics(&view),
             self.api.config().audit.as_ref().map(|audit| audit.metrics()).unwrap_or_default(),
             self.api.access().metrics(),

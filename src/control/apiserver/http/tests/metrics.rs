@@ -22,7 +22,7 @@ fn sum(text: &str, name: &str, labels: &[(&str, &str)]) -> u64 {
 }
 
 #[tokio::test]
-async fn new_cluster_has_kubernetes_labels() {
+async fn requests_have_kubernetes_labels() {
     let c = client().await;
     c.create_config_map("a", "x").await;
     c.get(CONFIG_MAPS).await;
@@ -47,25 +47,6 @@ async fn new_cluster_has_kubernetes_labels() {
     }
     assert_eq!(sum(&text, "apiserver_request_total", &[]), 6);
     assert_eq!(sum(&text, "kubernetes_build_info", &[("major", "1")]), 1);
-}
-
-#[tokio::test]
-async fn cluster_without_the_annotation_has_legacy_labels() {
-    let c = client().await;
-    c.create_config_map("a", "x").await;
-    let merge = [("content-type", "application/merge-patch+json")];
-    let patch = r#"{"metadata":{"annotations":{"raftsman.io/request-metric-labels":null}}}"#;
-    assert_eq!(c.send("PATCH", "/api/v1/namespaces/kube-system", &merge, patch).await.code, 200);
-
-    let text = scrape(&c, "/metrics").await;
-    let totals: Vec<&str> = text.lines().filter(|line| line.starts_with("apiserver_request_total")).collect();
-    assert_eq!(
-        totals,
-        [
-            r#"apiserver_request_total{verb="create",resource="configmaps",code="201"} 1"#,
-            r#"apiserver_request_total{verb="patch",resource="namespaces",code="200"} 1"#,
-        ]
-    );
 }
 
 #[tokio::test]
