@@ -12,8 +12,8 @@ use bytes::{Bytes, BytesMut};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use futures::{Stream, stream};
-use http::header::{CONTENT_TYPE, USER_AGENT};
-use http::{HeaderMap, HeaderValue, Response};
+use http::header::CONTENT_TYPE;
+use http::{HeaderValue, Response};
 use raftsman_resources::kind::{Schema, Strategy};
 use raftsman_resources::{cbor, protobuf};
 use raftsman_state::Object;
@@ -34,32 +34,8 @@ const MAX_RETAINED_PROTOBUF_BYTES: usize = 8 << 20;
 /// Consecutive parts of a response body.
 type Pieces = Box<dyn Iterator<Item = Bytes> + Send>;
 
-/// Whether the items of a list have `kind` and `apiVersion`.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum ItemTypes {
-    Included,
-    Omitted,
-}
-
-impl ItemTypes {
-    /// As upstream, only custom resources have them. The client of release 0.1, which sends no `User-Agent`, needs
-    /// them for every kind: without them, its `describe` would print the values of Secrets.
-    fn for_request(kind: &dyn Strategy, headers: &HeaderMap) -> Self {
-        match kind.schema() {
-            Schema::BuiltIn(_) if headers.contains_key(USER_AGENT) => Self::Omitted,
-            _ => Self::Included,
-        }
-    }
-}
-
 /// Builds the response for one page of a list.
-pub(super) async fn list(
-    target: &Target,
-    listing: ListPage,
-    options: RenderOptions,
-    headers: &HeaderMap,
-    now: String,
-) -> HttpResponse {
+pub(super) async fn list(target: &Target, listing: ListPage, options: RenderOptions, now: String) -> HttpResponse {
     let ListPage { items, revision, token, remaining } = listing;
     let info = target.info();
     let format = options.format;
@@ -96,7 +72,8 @@ pub(super) async fn list(
     let gzip = format.gzip && size >= GZIP_MIN_BYTES;
 
     let mut items = json_items(target.kind.clone(), items, options, now);
-    if format.shape == Shape::Object && ItemTypes::for_request(&*target.kind, headers) == ItemTypes::Omitted {
+    // As upstream, only custom resources have `kind` and `apiVersion` in a list.
+    if format.shape == Shape::Object && matches!(target.kind.schema(), Schema::BuiltIn(_)) {
         let stored_prefix = format!(r#"{{"kind":"{item_kind}","apiVersion":"{api_version}","#);
         items = Box::new(items.map(move |item| without_type(&item, &stored_prefix)));
     }
@@ -283,14 +260,13 @@ mod tests {
     use crate::http::client::client;
 
     #[tokio::test]
-    async fn built_in_items_have_their_type_only_without_a_user_agent() {
+    async fn built_in_items_have_no_type() {
         let c = client().await;
-        let mut expected = c.get("/api/v1/namespaces").await["items"][0].take();
+        let mut expected = c.get("/api/v1/namespaces/default").await;
         let fields = expected.as_object_mut().unwrap();
         assert!(fields.remove("kind").is_some() && fields.remove("apiVersion").is_some());
 
-        let response = c.send("GET", "/api/v1/namespaces", &[("user-agent", "kubectl")], "").await;
-        assert_eq!(response.json()["items"][0], expected);
+        assert_eq!(c.get("/api/v1/namespaces").await["items"][0], expected);
     }
 
     #[tokio::test]

@@ -40,7 +40,7 @@ impl Params {
         self.0.iter().any(|(key, _)| key == name)
     }
 
-    /// Parses a boolean parameter; `None` if absent. Values other than `0`, `f` and `false` are true.
+    /// Parses a boolean parameter; `None` if absent. As upstream, values other than `0` and `false` are true.
     ///
     /// # Errors
     ///
@@ -49,8 +49,10 @@ impl Params {
         let Some(text) = self.get(name) else { return Ok(None) };
 
         match text.to_ascii_lowercase().as_str() {
-            "0" | "f" | "false" => Ok(Some(false)),
-            "n" | "no" | "off" => Err(Status::bad_request(format!("{name}: {text:?} is not a boolean: use false"))),
+            "0" | "false" => Ok(Some(false)),
+            "f" | "n" | "no" | "off" => {
+                Err(Status::bad_request(format!("{name}: {text:?} is not a boolean: use false")))
+            }
             _ => Ok(Some(true)),
         }
     }

@@ -145,7 +145,7 @@ pub(super) async fn list(
         Ok(listing) if is_summary => Ok(summary::respond(target, listing, limit).await),
         Ok(mut listing) => {
             listing.items = handler.api.converter().convert_and_filter(target, &filter, listing.items).await?;
-            Ok(list_body::list(target, listing, rendering, &ctx.headers, request_time().now).await)
+            Ok(list_body::list(target, listing, rendering, request_time().now).await)
         }
         Err(error) => Ok(response::error_response_with_metadata(&error.status, &error.metadata)),
     }

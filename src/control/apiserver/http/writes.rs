@@ -226,7 +226,7 @@ async fn delete_collection(
     listing.items = handler.api.converter().convert_and_filter(target, &filter, listing.items).await?;
     delete_all(&handler.api, &caller(ctx), target, &listing.items, &options).await?;
 
-    Ok(super::list_body::list(target, listing, rendering, &ctx.headers, request_time().now).await)
+    Ok(super::list_body::list(target, listing, rendering, request_time().now).await)
 }
 
 /// Binds a pod to a node. If `name` is empty, it is taken from the body.

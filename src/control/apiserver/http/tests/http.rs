@@ -386,6 +386,7 @@ fn queries_are_decoded() {
     assert_eq!(params.flag("b").unwrap(), Some(true));
     assert_eq!(params.flag("c").unwrap(), Some(true));
     assert!(Params::parse("force=no").flag("force").is_err());
+    assert!(Params::parse("force=f").flag("force").is_err());
 }
 
 #[tokio::test]
