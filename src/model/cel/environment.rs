@@ -80,7 +80,7 @@ impl<'s> Environment<'s> {
         Self { allows_bind: true, ..Self::new().with_variable("device", Type::Dyn) }
     }
 
-    /// Like [`Self::for_devices`], with the type of `device`. Selectors that earlier releases stored may not match it.
+    /// Like [`Self::for_devices`], with the type of `device`, to validate a new selector. A stored one may not match it.
     pub fn for_typed_devices() -> Self {
         Self { allows_bind: true, ..Self::new().with_variable("device", device_type()) }
     }

@@ -3,7 +3,7 @@
 use super::budget::{Budget, EvalError};
 use super::constructed::JSON_PATCH;
 use super::number::non_finite_name;
-use super::value::{Map, Value};
+use super::value::{List, Map, Value};
 use super::{number, time};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -12,7 +12,26 @@ use serde_json::{Number, Value as Json};
 
 /// Converts a value to JSON. Shared substructures are expanded each time, so every node is charged.
 pub(super) fn write(value: &Value<'_>, budget: &mut Budget) -> Result<Json, EvalError> {
-    Writer { budget, depth: 0 }.value(value, None)
+    let json = Writer { budget, depth: 0 }.value(value, None)?;
+
+    // Only an apply configuration has an object literal at its root. Writing it has bounded its size and depth.
+    if matches!(value, Value::Constructed(_)) && has_null(value) {
+        return Err(EvalError::Failed(
+            "an apply configuration cannot set null; remove a field with a JSON patch".into(),
+        ));
+    }
+    Ok(json)
+}
+
+/// Whether the expression has put a null into a literal. As upstream, the nulls inside a copied input do not count.
+fn has_null(value: &Value<'_>) -> bool {
+    match value {
+        Value::Null => true,
+        Value::Constructed(object) => object.fields.values().any(has_null),
+        Value::List(List::Built(items)) => items.iter().any(has_null),
+        Value::Map(Map::Built(entries)) => entries.values().any(has_null),
+        _ => false,
+    }
 }
 
 struct Writer<'w> {

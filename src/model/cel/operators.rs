@@ -184,7 +184,7 @@ fn find<'a>(value: &Value<'a>, key: &Value<'a>) -> Result<Option<Value<'a>>, Eva
         (Value::List(list), Some(Key::Int(at))) => Ok(usize::try_from(at).ok().and_then(|at| list.get(at))),
         (Value::List(list), Some(Key::Uint(at))) => Ok(usize::try_from(at).ok().and_then(|at| list.get(at))),
         (Value::List(_), _) => Err(invalid_list_index(key)),
-        (Value::Map(map), Some(key)) => Ok(map.get(&key)),
+        (Value::Map(map), Some(key)) => Ok(map.find(&key)),
         // Null and scalars have no keys, so that `oldObject[?'a']` is empty on a create, like `oldObject.?a`.
         _ => Ok(None),
     }

@@ -214,32 +214,38 @@ impl<'a> Map<'a> {
         }
     }
 
+    /// Whether a null counts as absent. As upstream, it does in an object with a schema, but not in a map.
+    fn omits_nulls(&self) -> bool {
+        matches!(self, Self::Json(_, Some(schema)) if schema.kind() == Kind::Object)
+    }
+
+    /// Looks up a key for an expression. Unlike [`Self::get`], it hides the null fields of an object.
+    pub fn find(&self, key: &Key<'a>) -> Option<Value<'a>> {
+        self.get(key).filter(|value| !(matches!(value, Value::Null) && self.omits_nulls()))
+    }
+
     pub fn contains(&self, key: &Key<'a>) -> bool {
         match self {
             Self::Domains(map) => map.contains_key(key),
-            _ => self.get(key).is_some(),
+            _ => self.find(key).is_some(),
         }
     }
 
     /// Looks up a field by a possibly escaped name.
     pub fn field(&self, name: &Text<'a>) -> Option<Value<'a>> {
-        self.get(&Key::Text(name.clone())).or_else(|| match self {
-            Self::Json(..) if name.contains("__") => self.get(&Key::Text(unescape(name)?.into())),
+        self.find(&Key::Text(name.clone())).or_else(|| match self {
+            Self::Json(..) if name.contains("__") => self.find(&Key::Text(unescape(name)?.into())),
             _ => None,
         })
     }
 
     /// Whether the field exists, without converting its value.
-    ///
-    /// A null field of an object with a schema counts as absent. Unlike upstream, selecting it is no error, because stored
-    /// rules may compare it.
     pub fn has_field(&self, name: &Text<'a>) -> bool {
         match self {
-            Self::Json(map, schema) => {
-                let omits_nulls = || schema.is_some_and(|schema| schema.kind() == Kind::Object);
+            Self::Json(map, _) => {
                 let field = map.get(&**name).or_else(|| map.get(&unescape(name)?));
 
-                field.is_some_and(|field| !(field.is_null() && omits_nulls()))
+                field.is_some_and(|field| !(field.is_null() && self.omits_nulls()))
             }
             Self::Built(map) | Self::Domains(map) => map.contains_key(&Key::Text(name.clone())),
         }

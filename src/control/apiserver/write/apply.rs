@@ -5,7 +5,7 @@
 use super::context::WriteContext;
 use super::convert::to_request_version;
 use super::create::{plan_create, with_path_identity};
-use super::decode::{decode, decode_applied, require_name};
+use super::decode::{decode_applied, require_name};
 use super::integers::convert_whole_floats;
 use super::managers::{self, Ownership};
 use super::plan::Plan;
@@ -53,16 +53,13 @@ impl<'a> Apply<'a> {
     }
 
     pub(super) fn plan(&mut self, ctx: &WriteContext<'_>) -> Result<Plan, PlanError> {
-        let WriteRequest { caller, target, options } = self.request;
+        let WriteRequest { target, options, .. } = self.request;
 
         let current = ctx.view.get(&target.key());
         let live = current.map(|current| to_request_version(ctx, target, current)).transpose()?;
         let now = &ctx.request_time.now;
         let merged = managers::apply(target, live.as_ref(), &self.config, self.manager, options, now)?;
-
-        // Add-ons and federated objects that earlier releases applied may have nulls.
-        let decode_merged = if caller.is_client { decode_applied } else { decode };
-        let object = decode_merged(target, merged, options)?;
+        let object = decode_applied(target, merged, options)?;
 
         self.creates = current.is_none();
         if self.creates && target.subresource.is_none() {

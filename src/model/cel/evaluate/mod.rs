@@ -482,7 +482,6 @@ fn field<'a>(value: &Value<'a>, name: &Text<'static>) -> Result<Option<Value<'a>
 fn optional_field<'a>(value: Option<&Value<'a>>, name: &Text<'static>) -> EvalResult<'a> {
     let field_value = match value {
         None => None,
-        Some(Value::Map(map @ Map::Json(..))) if !map.has_field(name) => None,
         Some(value) => field(value, name)?,
     };
 

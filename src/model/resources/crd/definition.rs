@@ -28,7 +28,7 @@ pub fn is_reserved(group: &str, plural: &str) -> bool {
 
 /// One kind per served version; none until the CRD is established. `revision` is the CRD's.
 pub fn served_kinds(crd: &Value, revision: u64) -> Vec<Arc<dyn Strategy>> {
-    // A reserved name may have been accepted by an earlier release, or written to the status by a client.
+    // A stored CRD may have a reserved name, and a client may write one to the status.
     if !meta::condition_is_true(crd, "Established")
         || is_reserved(crd.text("spec.group"), crd.text("status.acceptedNames.plural"))
     {

@@ -104,8 +104,8 @@ impl Structural {
         schema
     }
 
-    /// The root schema of a CRD that is being written. As upstream, its rules may not use untyped values. Earlier releases
-    /// accepted such rules, so they compile in the schema of [`Structural::for_resource`].
+    /// The root schema of a CRD that is being written. As upstream, its rules may not use untyped values. A stored CRD
+    /// may have such rules. They compile in the schema of [`Structural::for_resource`], or no object could be changed.
     pub fn for_validation(json: &Value) -> Self {
         let mut schema = Self::from_json(json);
         schema.kind = Type::Object;

@@ -392,6 +392,28 @@ fn rules_skip_nulls_and_fail_closed_when_they_do_not_compile() {
 }
 
 #[test]
+fn rules_see_a_null_field_as_absent() {
+    let validate = |rule: &str| {
+        let text = json!({ "type": "string", "nullable": true });
+        let properties = json!({ "name": text, "labels": { "type": "object", "additionalProperties": text } });
+        let spec =
+            json!({ "type": "object", "properties": properties, "x-kubernetes-validations": [{ "rule": rule }] });
+
+        with_specs(&[spec]).remove(0).validate(&object(json!({ "name": null, "labels": { "a": null } })))
+    };
+
+    for rule in
+        ["!has(self.name)", "!self.?name.hasValue()", "!('name' in dyn(self))", "self == self", "'a' in self.labels"]
+    {
+        assert_eq!(validate(rule), [], "{rule}");
+    }
+    for rule in ["dyn(self.name) == null", "dyn(self)['name'] == null"] {
+        let causes = validate(rule);
+        assert!(matches!(&causes[..], [cause] if cause.message.contains("no such key: name")), "{rule}: {causes:?}");
+    }
+}
+
+#[test]
 fn null_map_entries_are_dropped() {
     let kind = with_specs(&[json!({ "type": "object", "additionalProperties": { "type": "string" } })]).remove(0);
     let decoded = kind.decode(object(json!({ "a": null, "b": "x" }))).unwrap();

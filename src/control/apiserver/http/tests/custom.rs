@@ -1,7 +1,9 @@
 //! Tests of custom resources through the HTTP API.
 
 use crate::http::client::{Client, client, names, revision};
+use crate::write::{Caller, WriteOptions};
 use raftsman_state::store::Store as _;
+use raftsman_state::{Key, Resource};
 use serde_json::{Value, json};
 
 const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
@@ -513,6 +515,22 @@ async fn a_null_that_the_schema_does_not_allow_is_dropped_unless_it_is_applied()
 
     let created = c.send("POST", &collection, &[JSON], object.to_string()).await;
     assert_eq!(created.json()["status"], json!({}));
+}
+
+#[tokio::test]
+async fn add_ons_and_placed_objects_cannot_apply_such_a_null_either() {
+    let c = client_with_crd().await;
+    let api = &c.handler.api;
+    let target = api.stored_target(&Key::new(&Resource::new("example.com", "apislas"), "default", "a")).unwrap();
+
+    let mut object: Value = serde_json::from_str(&sla("a", 1.0)).unwrap();
+    object["apiVersion"] = target.info().api_version().into();
+    object["spec"]["percent"] = Value::Null;
+
+    let leader = Caller { term: None, ..Caller::leader(0) };
+    let options = WriteOptions { manager: Some("add-ons".to_owned()), ..WriteOptions::default() };
+    let error = api.apply(&leader, &target, &object, &options).await.unwrap_err();
+    assert!(error.code == 422 && error.message.contains("spec.percent: Invalid value"), "{error}");
 }
 
 #[tokio::test]

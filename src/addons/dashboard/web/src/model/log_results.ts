@@ -27,8 +27,7 @@ interface LineFrame {
   /** Sorts chronologically as text. */
   time: string;
   channel: 'stdout' | 'stderr';
-  /** A master of release 0.1.0 sends none. */
-  level?: string;
+  level: string;
   text: string;
   context?: boolean;
 }
@@ -102,7 +101,7 @@ export interface Connection {
 
 function explain(error: unknown): string {
   if (!(error instanceof Refused)) return 'The connection was lost, so the results are incomplete. Search again.';
-  return error.code === 404 ? `This cluster keeps no logs, or this master’s version cannot search them: ${words(error)}` : words(error);
+  return error.code === 404 ? `This cluster keeps no logs: ${words(error)}` : words(error);
 }
 
 /**
