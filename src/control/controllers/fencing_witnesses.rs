@@ -11,7 +11,6 @@ use raftsman_api::nat::{PRIVATE_NETWORK_LABEL, can_dial};
 use raftsman_reconciler::objects::{self, NODES};
 use raftsman_reconciler::{Action, Controller, Now, Plan, TypeMeta, WorkKey};
 use raftsman_state::Key;
-use raftsman_state::level::{CLUSTER, FENCING_WITNESSES, cluster_level};
 use raftsman_state::{Change, Object, Resource, View};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -89,26 +88,25 @@ impl Controller for FencingWitnesses {
     }
 
     fn watches(&self, resource: &Resource) -> bool {
-        *resource == *NODES || resource.as_str() == CLUSTER
+        *resource == *NODES
     }
 
     fn affected_keys(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
-        let resource = &change.key().resource;
-        let is_relevant = if *resource == *NODES {
-            let new = &change.object;
-            match change.previous.as_ref().filter(|_| !change.deleted) {
-                Some(old) => {
-                    let before = NodeSummary::of(old);
-                    let after = NodeSummary::of(new);
-                    candidate(old) != candidate(new)
-                        || before.witness_sets != after.witness_sets
-                        || before.witnesses_in_use != after.witnesses_in_use
-                        || before.private_network != after.private_network
-                }
-                None => candidate(new).is_some(),
+        if change.key().resource != *NODES {
+            return Vec::new();
+        }
+
+        let new = &change.object;
+        let is_relevant = match change.previous.as_ref().filter(|_| !change.deleted) {
+            Some(old) => {
+                let before = NodeSummary::of(old);
+                let after = NodeSummary::of(new);
+                candidate(old) != candidate(new)
+                    || before.witness_sets != after.witness_sets
+                    || before.witnesses_in_use != after.witnesses_in_use
+                    || before.private_network != after.private_network
             }
-        } else {
-            resource.as_str() == CLUSTER
+            None => candidate(new).is_some(),
         };
 
         if is_relevant { vec![all_nodes()] } else { Vec::new() }
@@ -120,10 +118,6 @@ impl Controller for FencingWitnesses {
 
     fn plan(&self, view: &View, _key: &WorkKey, now: &Now) -> Plan {
         let mut plan = Plan::none();
-        if cluster_level(view) < FENCING_WITNESSES {
-            return plan;
-        }
-
         let candidates: Vec<_> =
             view.list(&NODES, None).filter_map(|object| Some((network_of(object), candidate(object)?))).collect();
 
@@ -175,7 +169,6 @@ mod tests {
     use k8s_openapi::api::core::v1::Node;
     use raftsman_api::fencing::{WITNESSES_IN_USE_ANNOTATION, witness_sets};
     use raftsman_reconciler::testing::Cluster;
-    use raftsman_state::level;
 
     fn key(name: &str) -> Key {
         Key::new(&NODES, "", name)
@@ -189,12 +182,12 @@ mod tests {
     }
 
     #[test]
-    fn sets_need_upgraded_masters_and_agents_and_change_only_for_live_nodes() {
+    fn sets_need_a_report_and_change_only_for_live_nodes() {
         let mut cluster = Cluster::default();
         let heartbeats = Arc::new(HeartbeatTable::default());
         let controller = FencingWitnesses { heartbeats: heartbeats.clone() };
-        for name in ["n1", "n2", "n3", "old"] {
-            let annotations = if name == "old" { json!({}) } else { json!({ WITNESSES_IN_USE_ANNOTATION: "0" }) };
+        for name in ["n1", "n2", "n3", "silent"] {
+            let annotations = if name == "silent" { json!({}) } else { json!({ WITNESSES_IN_USE_ANNOTATION: "0" }) };
             cluster.put(json!({
                 "apiVersion": "v1", "kind": "Node", "metadata": { "name": name, "annotations": annotations },
                 "status": {
@@ -207,15 +200,8 @@ mod tests {
         }
 
         cluster.step(&controller, &all_nodes());
-        assert!(sets(&cluster, "n1").is_empty(), "an old master may still lead");
-
-        let report = level::report(&cluster.view(), 1, FENCING_WITNESSES, "").unwrap();
-        cluster.state.apply(1, &report);
-        let raise = level::raise(&cluster.view(), &[1], 1).unwrap();
-        cluster.state.apply(1, &raise);
-        cluster.step(&controller, &all_nodes());
         assert_eq!(sets(&cluster, "n1"), ["n2 n3"]);
-        assert!(sets(&cluster, "old").is_empty());
+        assert!(sets(&cluster, "silent").is_empty());
 
         cluster.advance(5);
         heartbeats.record("n1", cluster.mono);
@@ -235,11 +221,6 @@ mod tests {
     fn a_node_behind_nat_is_a_witness_only_behind_the_same_nat() {
         let mut cluster = Cluster::default();
         let heartbeats = Arc::new(HeartbeatTable::default());
-
-        let report = level::report(&cluster.view(), 1, FENCING_WITNESSES, "").unwrap();
-        cluster.state.apply(1, &report);
-        let raise = level::raise(&cluster.view(), &[1], 1).unwrap();
-        cluster.state.apply(1, &raise);
 
         for (name, nat) in [("a1", "203.0.113.1"), ("a2", "203.0.113.1"), ("b1", "203.0.113.2"), ("n1", ""), ("n2", "")]
         {

@@ -5,9 +5,9 @@ use crate::directory::{Directory, Scan};
 use crate::merge::merge;
 use crate::records::{self, RecordError};
 use raftsman_config::HostConfig;
-use raftsman_master_base::{LeaderStatus, tables};
+use raftsman_master_base::LeaderStatus;
+use raftsman_state::Op;
 use raftsman_state::store::{Members, Store};
-use raftsman_state::{Op, level};
 use raftsman_sys::Inotify;
 use raftsman_util::panic_guard::{Backoff, try_catch_blocking};
 use serde_json::json;
@@ -26,8 +26,6 @@ const DEBOUNCE_DELAY: Duration = Duration::from_millis(200);
 /// For changes that inotify does not report, such as a mount.
 const RESCAN_INTERVAL: Duration = Duration::from_secs(60);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Below this cluster level, a master may run a binary that stores the manifests, and their Secrets, unencrypted.
-pub(crate) const REQUIRED_LEVEL: u32 = 3;
 
 pub struct AddonPublisher {
     pub(crate) directory: Directory,
@@ -77,20 +75,6 @@ impl AddonPublisher {
             };
 
             let has_files = !scan.files.is_empty();
-            let view = self.store.view();
-            if level::cluster_level(&view) < REQUIRED_LEVEL {
-                let reason = format!("add-ons need cluster level {REQUIRED_LEVEL}; finish upgrading the masters");
-                self.status.report_member_task(TASK, has_files.then_some(reason));
-                tokio::select! {
-                    () = tables::changed(&*self.store, &[level::CLUSTER], &view) => {}
-                    _ = timeout(RESCAN_INTERVAL, changed(inotify)) => {}
-                }
-                sleep(DEBOUNCE_DELAY).await;
-                continue;
-            }
-
-            // A view keeps old objects in memory.
-            drop(view);
             match self.publish(scan).await {
                 Ok(()) => {
                     self.status.report_member_task(TASK, None);

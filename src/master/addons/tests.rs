@@ -2,14 +2,13 @@
 
 use crate::applier::PRUNE_DELAY;
 use crate::directory::Directory;
-use crate::publisher::REQUIRED_LEVEL;
 use crate::{AddonApplier, AddonPublisher, inventory, records};
 use raftsman_apiserver::ApiConfig;
 use raftsman_apiserver::write::{Api, Caller, DeleteOptions, Propagation, Target, WriteOptions};
 use raftsman_master_base::LeaderStatus;
 use raftsman_state::memory::MemoryStore;
 use raftsman_state::store::{MemberInfo, Members};
-use raftsman_state::{Op, Txn, level};
+use raftsman_state::{Op, Txn};
 use serde_json::{Value, json};
 use std::fs::{self, File, Permissions};
 use std::io::Write as _;
@@ -425,25 +424,13 @@ async fn static_pods_are_excluded_under_any_path() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_is_stored_while_an_old_master_may_be_a_member() {
+async fn a_running_publisher_publishes_its_directory() {
     let mut f = Fixture::new().await;
-    let store = f.api.store().clone();
-
-    let raise_to = async |level: u32| {
-        store.propose(level::report(&store.view(), 1, level, "").unwrap()).await.unwrap();
-        store.propose(level::raise(&store.view(), &[1], 1).unwrap()).await.unwrap();
-        tokio::time::sleep(Duration::from_secs(5)).await;
-    };
-
     f.write(&[1], "a.yaml", map("a", "one"));
+
     tokio::spawn(f.publishers.remove(0).run());
+    tokio::time::sleep(Duration::from_secs(5)).await;
 
-    raise_to(REQUIRED_LEVEL - 1).await;
-    f.status.set_leading(true);
-    f.assert_warns("add-ons need cluster level 3");
-    assert_eq!(records::with_prefix(&store.view(), "").count(), 0);
-
-    raise_to(REQUIRED_LEVEL).await;
     assert_eq!(f.value("a"), "one");
     f.assert_no_warnings();
 }

@@ -173,8 +173,8 @@ pub fn built_in(access: &Access) -> Vec<Box<dyn AdmissionPlugin>> {
         Box::new(reinvocation::Reinvoked(limit_ranger::LimitRanger)),
         Box::new(reinvocation::Reinvoked(service_account::ServiceAccount)),
         Box::new(reinvocation::Reinvoked(tolerations::DefaultTolerationSeconds)),
-        Box::new(reinvocation::ReinvokedAfterUpgrade(reinvocation::Reinvoked(priority::Priority::default()))),
-        Box::new(reinvocation::ReinvokedAfterUpgrade(reinvocation::Reinvoked(runtime_class::RuntimeClass))),
+        Box::new(reinvocation::Reinvoked(priority::Priority::default())),
+        Box::new(reinvocation::Reinvoked(runtime_class::RuntimeClass)),
         // After all mutations, because it may validate the object.
         Box::new(device_admin::DeviceAdminAccess),
         Box::new(webhook::Validating::default()),

@@ -9,7 +9,7 @@ use raftsman_apimachinery::meta;
 use raftsman_apimachinery::selector::Selector;
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At;
-use raftsman_state::{Key, Resource, level};
+use raftsman_state::{Key, Resource};
 use serde_json::Value;
 
 const GROUP: &str = "federation.raftsman.io";
@@ -99,11 +99,6 @@ fn check_policy(review: &AdmissionContext<'_>) -> Result<(), Status> {
         return Err(forbidden(review, &reason));
     }
 
-    // An older leader would update all clusters at once.
-    if spec.has("rollout") && level::cluster_level(review.context.view) < level::RELEASE_0_2 {
-        let reason = format!("spec.rollout needs cluster level {}; finish the hub's upgrade", level::RELEASE_0_2);
-        return Err(forbidden(review, &reason));
-    }
     warn_of_unknown_clusters(review, spec);
 
     let rules = spec.list("weights").iter().chain(spec.list("overrides")).chain([spec]);
@@ -202,9 +197,8 @@ mod tests {
     use serde_json::json;
     use std::sync::Arc;
 
-    /// A hub at the level of release 0.1, with the member `east` and the template namespace `templates`.
+    /// A hub with the member `east` and the template namespace `templates`.
     struct Hub {
-        store: Arc<MemoryStore>,
         api: Arc<Api>,
         admin: Caller,
     }
@@ -237,15 +231,7 @@ mod tests {
             let target = crds.with_name(&name).with_subresource(Subresource::Status);
             api.patch(&admin, &target, PatchKind::Merge, &json!({"status": status}), &options).await.unwrap();
 
-            let hub = Self { store, api, admin };
-            hub.raise_level(level::RELEASE_0_2 - 1).await;
-            hub
-        }
-
-        async fn raise_level(&self, to: u32) {
-            let store = &self.store;
-            store.propose(level::report(&store.view(), 1, to, "").unwrap()).await.unwrap();
-            store.propose(level::raise(&store.view(), &[1], 1).unwrap()).await.unwrap();
+            Self { api, admin }
         }
 
         /// Returns the warnings.
@@ -262,21 +248,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn rollout_is_refused_until_every_master_knows_it() {
-        let hub = Hub::new().await;
-        hub.create_policy("plain", json!({})).await.unwrap();
-
-        let error = hub.create_policy("staged", json!({"rollout": {}})).await.unwrap_err();
-        assert!(error.message.contains("spec.rollout needs cluster level 4"), "{error}");
-
-        hub.raise_level(level::RELEASE_0_2).await;
-        hub.create_policy("staged", json!({"rollout": {}})).await.unwrap();
-    }
-
-    #[tokio::test]
     async fn each_unknown_cluster_is_a_warning() {
         let hub = Hub::new().await;
-        hub.raise_level(level::RELEASE_0_2).await;
         let spec = json!({
             "weights": [{"clusters": {"names": ["a"]}, "weight": 2}],
             "clusters": {"names": ["east", "b"]},

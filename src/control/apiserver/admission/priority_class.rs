@@ -36,7 +36,7 @@ impl AdmissionPlugin for PriorityClasses {
             return if is_system { forbidden("this is a system priority class and cannot be deleted") } else { Ok(()) };
         }
 
-        // Earlier releases stored several defaults, which stay updatable.
+        // Several defaults may be stored, as after concurrent creates. Each stays updatable.
         let was_default = review.old.is_some_and(|old| old.flag("globalDefault"));
         if review.object.flag("globalDefault")
             && !was_default

@@ -5,26 +5,11 @@
 use super::{AdmissionContext, AdmissionPlugin};
 use crate::webhook_client::PlanError;
 use raftsman_state::Resource;
-use raftsman_state::level::{RELEASE_0_2, cluster_level};
 
 const MUTATORS: [&str; 2] = [
     "admissionregistration.k8s.io/mutatingwebhookconfigurations",
     "admissionregistration.k8s.io/mutatingadmissionpolicybindings",
 ];
-
-/// Like [`Reinvoked`], from [`RELEASE_0_2`] on: it may reject pods that a rolling upgrade has to replace.
-pub(super) struct ReinvokedAfterUpgrade<P>(pub Reinvoked<P>);
-
-impl<P: AdmissionPlugin> AdmissionPlugin for ReinvokedAfterUpgrade<P> {
-    fn name(&self) -> &'static str {
-        self.0.name()
-    }
-
-    fn mutate(&self, review: &mut AdmissionContext<'_>) -> Result<(), PlanError> {
-        let applies = review.creates("pods") && cluster_level(review.context.view) >= RELEASE_0_2;
-        if applies { self.0.mutate(review) } else { Ok(()) }
-    }
-}
 
 /// The mutating phase of an idempotent plugin for new pods.
 pub(super) struct Reinvoked<P>(pub P);

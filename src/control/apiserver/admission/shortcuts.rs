@@ -6,19 +6,18 @@ use crate::revision_cache::RevisionCache;
 use crate::write::Target;
 use raftsman_apimachinery::value::At;
 use raftsman_resources::kind::Subresource;
-use raftsman_state::{Key, Object, Resource, Table, View, level};
+use raftsman_state::{Key, Object, Resource, Table, View};
 use serde_json::Value;
 use std::sync::LazyLock;
 
 /// The resources that the built-in plugins read to admit a new pod or Event, besides its namespace.
-static CREATE_TABLES: LazyLock<[Resource; 6]> = LazyLock::new(|| {
+static CREATE_TABLES: LazyLock<[Resource; 5]> = LazyLock::new(|| {
     [
         "serviceaccounts",
         "limitranges",
         "scheduling.k8s.io/priorityclasses",
         "node.k8s.io/runtimeclasses",
         MARKER_RESOURCE,
-        level::CLUSTER,
     ]
     .map(Resource::from)
 });
@@ -27,7 +26,7 @@ static CREATE_TABLES: LazyLock<[Resource; 6]> = LazyLock::new(|| {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct CreateInputs {
     namespace: u64,
-    tables: [u64; 6],
+    tables: [u64; 5],
 }
 
 impl CreateInputs {

@@ -7,7 +7,6 @@ use raftsman_api::volumes::ATTRIBUTES_CLASS_PROTECTION;
 use raftsman_apimachinery::meta;
 use raftsman_reconciler::objects::{self, ATTRIBUTES_CLASSES, CLAIMS, VOLUMES};
 use raftsman_reconciler::{Action, Controller, Now, Plan, WorkKey};
-use raftsman_state::level::{CLUSTER, RELEASE_0_2, cluster_level};
 use raftsman_state::{Change, Object, Resource, View};
 use serde_json::{Value, json};
 
@@ -31,7 +30,7 @@ fn names_class(object: &Object, class: &str) -> bool {
     [requested, current, target].contains(&Some(class))
 }
 
-/// Reads all claims and volumes: an index would lack those that earlier releases stored.
+/// Reads all claims and volumes: an index is written with its object, so a new one would lack those already stored.
 fn is_in_use(view: &View, class: &str) -> bool {
     view.list(&CLAIMS, None).chain(view.list(&VOLUMES, None)).any(|object| names_class(object, class))
 }
@@ -42,16 +41,13 @@ impl Controller for AttributesClassProtection {
     }
 
     fn watches(&self, resource: &Resource) -> bool {
-        [&*ATTRIBUTES_CLASSES, &*CLAIMS, &*VOLUMES].contains(&resource) || resource.as_str() == CLUSTER
+        [&*ATTRIBUTES_CLASSES, &*CLAIMS, &*VOLUMES].contains(&resource)
     }
 
     fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let key = change.key();
         if key.resource == *ATTRIBUTES_CLASSES {
             return vec![key.clone()];
-        }
-        if key.resource.as_str() == CLUSTER {
-            return self.all_keys(view);
         }
         if !self.watches(&key.resource) {
             return Vec::new();
@@ -76,7 +72,7 @@ impl Controller for AttributesClassProtection {
 
         if object.meta.deleting && is_protected && !is_in_use(view, key.name()) {
             finalizers.retain(|name| *name != ATTRIBUTES_CLASS_PROTECTION);
-        } else if !object.meta.deleting && !is_protected && cluster_level(view) >= RELEASE_0_2 {
+        } else if !object.meta.deleting && !is_protected {
             finalizers.push(ATTRIBUTES_CLASS_PROTECTION);
         } else {
             return plan;
@@ -93,7 +89,7 @@ mod tests {
     use crate::volumes::tests::{claim, volume};
     use raftsman_apimachinery::value::set;
     use raftsman_reconciler::testing::Cluster;
-    use raftsman_state::{Key, level};
+    use raftsman_state::Key;
 
     fn cluster_with_class() -> (Cluster, Key) {
         let mut cluster = Cluster::default();
@@ -103,21 +99,11 @@ mod tests {
         (cluster, class.key.clone())
     }
 
-    fn upgrade(cluster: &mut Cluster) {
-        let report = level::report(&cluster.view(), 1, RELEASE_0_2, "").unwrap();
-        cluster.state.apply(1, &report);
-        let raise = level::raise(&cluster.view(), &[1], 1).unwrap();
-        cluster.state.apply(1, &raise);
-    }
-
     #[test]
-    fn a_stored_class_is_protected_once_all_masters_are_upgraded() {
+    fn a_stored_class_is_protected() {
         let (mut cluster, key) = cluster_with_class();
         cluster.settle(&[&AttributesClassProtection]);
-        assert!(meta::finalizers(&cluster.json(&key)).is_empty());
 
-        upgrade(&mut cluster);
-        cluster.settle(&[&AttributesClassProtection]);
         assert_eq!(meta::finalizers(&cluster.json(&key)), [ATTRIBUTES_CLASS_PROTECTION]);
     }
 
@@ -132,7 +118,6 @@ mod tests {
             let (mut cluster, key) = cluster_with_class();
             set(&mut user, path, "gold");
             let user = cluster.put(user);
-            upgrade(&mut cluster);
             cluster.settle(&[&AttributesClassProtection]);
 
             cluster.delete(cluster.json(&key), None, None);

@@ -11,8 +11,8 @@ use raftsman_config::{HostConfig, Role};
 use raftsman_master_base::tables;
 use raftsman_network::interface::NetworkError;
 use raftsman_network::{MASTER_ADDRESSES, MasterNetwork};
+use raftsman_state::Txn;
 use raftsman_state::store::{Members, Store};
-use raftsman_state::{Txn, level};
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
@@ -90,7 +90,7 @@ impl HostNetwork<'_> {
         let mut leadership = self.store.leadership();
 
         loop {
-            let changed = tables::changed(self.store, &[MASTER_ADDRESSES, level::CLUSTER], &self.store.view());
+            let changed = tables::changed(self.store, &[MASTER_ADDRESSES], &self.store.view());
             let ids: Vec<u64> = members.borrow_and_update().all.iter().map(|member| member.id).collect();
 
             // Nodes know these two already.

@@ -6,7 +6,7 @@ use raftsman_apimachinery::value::At;
 use raftsman_config::{BackendName, NetworkConfig};
 use raftsman_master_base::backend::effective_settings;
 use raftsman_network::MASTER_ADDRESSES;
-use raftsman_state::{Body, Key, Op, Resource, View, level};
+use raftsman_state::{Body, Key, Op, Resource, View};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -43,10 +43,6 @@ pub fn blackholes(view: &View, network: &NetworkConfig, mut hosts: Vec<IpAddr>) 
 
 /// The write that updates a member's record, unless it is current.
 pub fn publish(view: &View, member: u64, addresses: &BTreeSet<IpAddr>) -> Option<Op> {
-    if level::cluster_level(view) < level::RELEASE_0_2 {
-        return None;
-    }
-
     let key = Key::new(&Resource::from(MASTER_ADDRESSES), "", &member.to_string());
     let stored = view.get(&key);
     if addresses.is_empty() {

@@ -1,6 +1,6 @@
 use super::plan::{SERVICE_CIDRS, blackholes, publish, remove_former_members};
 use raftsman_config::{BackendName, NetworkConfig};
-use raftsman_state::{Body, Key, Op, Resource, State, Txn, level};
+use raftsman_state::{Body, Key, Op, Resource, State, Txn};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -32,12 +32,9 @@ fn blackholes_cover_pods_and_services_but_no_host() {
 }
 
 #[test]
-fn addresses_are_published_after_the_upgrade_and_leave_with_their_member() {
+fn addresses_are_published_once_and_leave_with_their_member() {
     let addresses = BTreeSet::from([IpAddr::from([192, 0, 2, 1])]);
     let mut state = State::default();
-    assert!(publish(&state.view(), 2, &addresses).is_none());
-
-    put(&mut state, level::CLUSTER, "level", r#"{"level":4}"#);
     let op = publish(&state.view(), 2, &addresses).unwrap();
     apply(&mut state, op);
 

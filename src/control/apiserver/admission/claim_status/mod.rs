@@ -13,7 +13,6 @@ use crate::write::Effects;
 use raftsman_apimachinery::status::{Cause, Status};
 use raftsman_apimachinery::value::At;
 use raftsman_resources::kind::Subresource;
-use raftsman_state::level::{RELEASE_0_2, cluster_level};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -60,8 +59,7 @@ impl AdmissionPlugin for ClaimStatusPermissions {
     }
 }
 
-/// The scheduler and the controllers are exempt: their permissions are compiled in, and an upgrade does not change their
-/// roles. Release 0.1 did not ask for the permissions, so clients need them only once all masters agree.
+/// The scheduler and the controllers are exempt: their permissions are compiled in, whatever their stored roles grant.
 fn applies(review: &AdmissionContext<'_>) -> bool {
     let info = review.target.info();
 
@@ -70,7 +68,6 @@ fn applies(review: &AdmissionContext<'_>) -> bool {
         && review.target.subresource == Some(Subresource::Status)
         && info.group == GROUP
         && info.plural == "resourceclaims"
-        && cluster_level(review.context.view) >= RELEASE_0_2
 }
 
 /// The verbs with which the user may write this status. Admission cannot tell an update from a patch, so a permission for

@@ -5,7 +5,7 @@ use crate::write::{Api, Caller, PatchKind, Target, WriteOptions};
 use raftsman_apimachinery::value::At;
 use raftsman_resources::kind::Subresource;
 use raftsman_state::memory::MemoryStore;
-use raftsman_state::{Body, Op, Txn, level};
+use raftsman_state::{Body, Op, Txn};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ struct Fixture {
 }
 
 impl Fixture {
-    async fn before_upgrade() -> Self {
+    async fn new() -> Self {
         let api = Api::new(Arc::new(MemoryStore::default()), ApiConfig::default());
         let admin = Caller { term: None, ..Caller::leader(0) };
         crate::bootstrap(&api, &admin).await.unwrap();
@@ -33,16 +33,6 @@ impl Fixture {
 
         let fixture = Self { api, admin };
         fixture.grant("default", "status", rule("resourceclaims/status", "patch")).await;
-        fixture
-    }
-
-    async fn new() -> Self {
-        let fixture = Self::before_upgrade().await;
-
-        let store = fixture.api.store();
-        store.propose(level::report(&store.view(), 1, level::RELEASE_0_2, "").unwrap()).await.unwrap();
-        store.propose(level::raise(&store.view(), &[1], 1).unwrap()).await.unwrap();
-
         fixture
     }
 
@@ -195,14 +185,6 @@ async fn associated_node_covers_only_service_accounts_on_the_claims_node() {
     }
 
     assert_eq!(fixture.patch(&client(ACCOUNT, &["n1"]), status).await, ACCEPTED);
-}
-
-#[tokio::test]
-async fn clients_need_no_permission_before_the_upgrade_is_finished() {
-    let fixture = Fixture::before_upgrade().await;
-    let status = json!({ "allocation": allocation(), "devices": [device(NIC, "eth0")] });
-
-    assert_eq!(fixture.patch(&client("jane", &[]), status).await, ACCEPTED);
 }
 
 #[tokio::test]

@@ -13,7 +13,6 @@ use raftsman_apimachinery::status::Status;
 use raftsman_cel::{Budget, EvalError};
 use raftsman_resources::kind::{Schema, Strategy};
 use raftsman_resources::policy_mutation::{apply_configuration, apply_operations};
-use raftsman_state::level::{RELEASE_0_2, cluster_level};
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -21,8 +20,6 @@ use std::sync::Arc;
 pub(in crate::admission) struct Reinvocable {
     binding: usize,
     params: Value,
-    /// The object as the policy left it.
-    output: Value,
 }
 
 impl Reinvocable {
@@ -89,17 +86,13 @@ impl AdmissionPlugin for Mutating {
             let Some(invocation) = invocation.check_conditions(review, definition)? else { continue };
             apply(review, definition, binding, &invocation)?;
 
+            // As upstream, a policy is repeated even if no other one changes the object.
             if self.pass == Pass::First && definition.reinvoke_if_needed {
                 let Invocation { binding, params, .. } = invocation;
-                review.reinvocable_policies.push(Reinvocable { binding, params, output: review.object.clone() });
+                review.reinvocable_policies.push(Reinvocable { binding, params });
             }
         }
 
-        // Upstream repeats a policy even if no other one has changed the object. Release 0.1 did not, so it ran
-        // policies that are not idempotent, and these must work until an upgrade is complete.
-        if !review.reinvocable_policies.is_empty() && cluster_level(review.context.view) < RELEASE_0_2 {
-            review.reinvocable_policies.retain(|policy| policy.output != *review.object);
-        }
         Ok(())
     }
 }
@@ -117,9 +110,7 @@ fn apply(
 
     for mutation in &definition.mutations {
         let mutated = apply_mutation(&CelVariables::new(review, &*invocation.kind)?, mutation, invocation);
-        if let (Mutation::JsonPatch(_), Ok(patched)) = (mutation, &mutated)
-            && cluster_level(review.context.view) >= RELEASE_0_2
-        {
+        if let (Mutation::JsonPatch(_), Ok(patched)) = (mutation, &mutated) {
             check_patched(definition, &*invocation.kind, patched)?;
         }
 

@@ -1,8 +1,9 @@
 use crate::config::ApiConfig;
-use crate::write::{Api, Binding, Caller, Target, WriteOptions};
+use crate::write::{Api, Binding, Caller, PatchKind, Target, WriteOptions};
 use raftsman_apimachinery::status::Status;
+use raftsman_resources::kind::Subresource;
 use raftsman_state::memory::MemoryStore;
-use raftsman_state::{Body, Key, Meta, Op, Resource, Txn, level};
+use raftsman_state::{Body, Key, Meta, Op, Resource, Txn};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -24,12 +25,6 @@ impl Fixture {
         let options = WriteOptions::default();
         let created = self.0.create(&self.1, &target, object, &options).await;
         (created.map(|object| serde_json::from_slice(&object.json()).unwrap()), options.warnings.take())
-    }
-
-    async fn finish_upgrade(&self) {
-        let store = self.0.store();
-        store.propose(level::report(&store.view(), 1, level::RELEASE_0_2, "").unwrap()).await.unwrap();
-        store.propose(level::raise(&store.view(), &[1], 1).unwrap()).await.unwrap();
     }
 
     /// Binds a reinvocable policy that sets the size of new ConfigMaps.
@@ -213,12 +208,6 @@ async fn what_a_policy_adds_is_checked() {
         f.create(GROUP, "mutatingadmissionpolicybindings", binding).await.0.unwrap();
 
         let pod = json!({ "metadata": { "name": "p" }, "spec": { "containers": [{ "name": "c", "image": "i" }] } });
-        let mut during_upgrade = pod.clone();
-        during_upgrade["metadata"]["name"] = "old".into();
-        f.create("", "pods", during_upgrade).await.0.unwrap();
-
-        f.finish_upgrade().await;
-
         let rejected = f.create("", "pods", pod).await.0.unwrap_err();
         assert!(rejected.message.contains(message), "{rejected}");
     }
@@ -234,13 +223,56 @@ async fn match_conditions_see_earlier_mutations() {
 }
 
 #[tokio::test]
-async fn a_single_policy_is_reinvoked_after_the_upgrade() {
+async fn a_single_policy_is_reinvoked() {
     let f = Fixture::new().await;
     f.resize_if("append", "true", "object.data.size + '0'").await;
-    assert_eq!(f.create_config_map("a", "1").await.0.unwrap()["data"]["size"], "10");
 
-    f.finish_upgrade().await;
-    assert_eq!(f.create_config_map("b", "1").await.0.unwrap()["data"]["size"], "100");
+    assert_eq!(f.create_config_map("a", "1").await.0.unwrap()["data"]["size"], "100");
+}
+
+#[tokio::test]
+async fn a_null_in_an_apply_configuration_fails_the_mutation() {
+    for expression in ["Object{data: null}", "Object{data: {'size': null}}"] {
+        let f = Fixture::new().await;
+        let policy = json!({ "metadata": { "name": "clear" }, "spec": {
+            "matchConstraints": constraints(), "reinvocationPolicy": "Never", "failurePolicy": "Fail",
+            "mutations": [{ "patchType": "ApplyConfiguration", "applyConfiguration": { "expression": expression } }],
+        } });
+        let binding = json!({ "metadata": { "name": "clear" }, "spec": { "policyName": "clear" } });
+        f.create(GROUP, "mutatingadmissionpolicies", policy).await.0.unwrap();
+        f.create(GROUP, "mutatingadmissionpolicybindings", binding).await.0.unwrap();
+
+        let error = f.create_config_map("a", "1").await.0.unwrap_err();
+        assert!(error.code == 403 && error.message.contains("cannot set null"), "{expression}: {error}");
+    }
+}
+
+#[tokio::test]
+async fn a_scale_of_zero_has_no_replicas() {
+    let f = Fixture::new().await;
+    let rule = json!({
+        "operations": ["UPDATE"], "apiGroups": [""], "apiVersions": ["v1"], "resources": ["replicationcontrollers/scale"],
+    });
+    let policy = json!({ "metadata": { "name": "running" }, "spec": {
+        "matchConstraints": { "resourceRules": [rule] }, "validations": [{ "expression": "has(object.spec.replicas)" }],
+    } });
+    let binding = json!({ "metadata": { "name": "running" }, "spec": { "policyName": "running", "validationActions": ["Deny"] } });
+    f.create(GROUP, "validatingadmissionpolicies", policy).await.0.unwrap();
+    f.create(GROUP, "validatingadmissionpolicybindings", binding).await.0.unwrap();
+
+    let pod_spec = json!({ "containers": [{ "name": "c", "image": "i" }] });
+    let template = json!({ "metadata": { "labels": { "app": "a" } }, "spec": pod_spec });
+    let controller = json!({ "metadata": { "name": "web" }, "spec": { "template": template } });
+    f.create("", "replicationcontrollers", controller).await.0.unwrap();
+
+    let target = Target::named("", "v1", "replicationcontrollers", "default", "web").unwrap();
+    let scale = target.with_subresource(Subresource::Scale);
+    for (replicas, is_admitted) in [(2, true), (0, false)] {
+        let patch = json!({ "spec": { "replicas": replicas } });
+        let result = f.0.patch(&f.1, &scale, PatchKind::Merge, &patch, &WriteOptions::default()).await;
+
+        assert_eq!(result.is_ok(), is_admitted, "{replicas}");
+    }
 }
 
 #[tokio::test]

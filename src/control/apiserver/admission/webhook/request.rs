@@ -6,7 +6,7 @@ use super::super::cel_authorizer::CelAuthorizer;
 use super::super::{AdmissionContext, Operation};
 use crate::webhook_client::PlanError;
 use crate::write::{self, Propagation, WriteContext, scale_of};
-use raftsman_apimachinery::value::{At, copy, set, set_default};
+use raftsman_apimachinery::value::{At, copy, set};
 use raftsman_cel::{Budget, Check, EvalError, Expression, Inputs};
 use raftsman_resources::crd::restore_nulls;
 use raftsman_resources::kind::{Schema, Strategy, Subresource};
@@ -53,13 +53,7 @@ pub(in super::super) fn objects(
 ) -> Result<ReviewObjects, PlanError> {
     let requested = &*review.target.kind;
     let present = |object: &Value| match review.target.subresource {
-        Some(Subresource::Scale) => {
-            // Stored policies may read the replicas without testing for their presence.
-            let mut scale = scale_of(requested, object);
-            set_default(&mut scale, "spec.replicas", 0);
-
-            Ok(scale)
-        }
+        Some(Subresource::Scale) => Ok(scale_of(requested, object)),
         // Other subresources have their own body, which has no other version.
         Some(Subresource::Status | Subresource::EphemeralContainers | Subresource::Resize | Subresource::Finalize)
         | None => convert(review.context, requested, kind, object),

@@ -78,13 +78,9 @@ async fn run(server: &mut Server, input: &Input, background: Option<&Input>, ran
 
     let no_objects = Vec::new();
     let states: Vec<&Vec<Value>> = [&no_objects].into_iter().chain(&input.states).chain([&no_objects]).collect();
-    let upgrade_step = random.random_range(0..states.len());
 
     for (step, state) in states.iter().enumerate() {
         server.change(input, states[step.saturating_sub(1)], state).await;
-        if step == upgrade_step {
-            server.finish_upgrade().await;
-        }
 
         // The first write may find an outdated template, and the second is a copy of the first.
         for _ in 0..2 {

@@ -17,9 +17,9 @@ use raftsman_apimachinery::time;
 use raftsman_apimachinery::value::At;
 use raftsman_resources::kind::RequestTime;
 use raftsman_resources::registry;
+use raftsman_state::Txn;
 use raftsman_state::memory::MemoryStore;
 use raftsman_state::store::Store;
-use raftsman_state::{Txn, level};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -102,15 +102,6 @@ impl Server {
         }
 
         self.reference = observed_api(self.api.store(), &self.reference_observations);
-    }
-
-    /// Raises the cluster level from 0 to that of this binary.
-    pub async fn finish_upgrade(&self) {
-        let store = self.api.store();
-        store.propose(level::report(&store.view(), 1, level::LEVEL, "").unwrap()).await.unwrap();
-
-        let raise = level::raise(&store.view(), &[1], 0).unwrap();
-        store.propose(Txn { compares: Vec::new(), ..raise }).await.unwrap();
     }
 
     /// Plans one request in both ways, and checks that they agree. Returns whether it is accepted.

@@ -165,9 +165,6 @@ async fn status_is_planned_as_on_the_whole_object_for_many_managers() {
             let mut random = StdRng::seed_from_u64(seed);
             let mut server = Server::new(seed, plural).await;
             create(&server, plural, &mut random).await;
-            if seed % 2 == 0 {
-                server.finish_upgrade().await;
-            }
 
             // With many managers, the oldest entries are merged.
             let managers = if seed % 4 == 0 { 3 * MAX_UPDATE_MANAGERS } else { 2 };
