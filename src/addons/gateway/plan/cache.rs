@@ -103,7 +103,7 @@ impl ObjectCache {
         self.stored_hosts.get(&NamespacedName::new(&settings.namespace, CONFIG_MAP)).map(Arc::as_ref)
     }
 
-    /// The previous owners of hosts, in order of authority. Empty in the first plan after an upgrade or installation.
+    /// The previous owners of hosts, in order of authority. Empty in the first plan after the installation.
     pub fn host_records(&self, settings: &Settings) -> Vec<&HostRecord> {
         self.stored_record(settings).map(|stored| &stored.record).into_iter().chain(&self.planned_hosts).collect()
     }

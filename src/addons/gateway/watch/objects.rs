@@ -24,11 +24,6 @@ const fn watched(kind: &'static str, path: &'static str, put: Put) -> WatchedKin
     WatchedKind { kind, source: ListWatch::all(path), put, is_needed: |_| true }
 }
 
-/// A kind that the ClusterRole of earlier releases does not cover.
-const fn optional(kind: &'static str, path: &'static str, put: Put) -> WatchedKind {
-    WatchedKind { kind, source: ListWatch { optional: true, ..ListWatch::all(path) }, ..watched(kind, path, put) }
-}
-
 fn refers_to_config_maps(cache: &ObjectCache) -> bool {
     !cache.backend_tls_policies.is_empty() || cache.gateways.values().any(|gateway| gateway.spec.tls.frontend.is_some())
 }
@@ -46,11 +41,7 @@ pub const ENDPOINT_SLICES: ListWatch = ListWatch::all("/apis/discovery.k8s.io/v1
 pub const WATCHED_KINDS: [WatchedKind; 18] = [
     WatchedKind {
         kind: "ConfigMap",
-        source: ListWatch {
-            field_selector: "metadata.name=gateway-hosts",
-            optional: true,
-            ..ListWatch::all("/api/v1/configmaps")
-        },
+        source: ListWatch { field_selector: "metadata.name=gateway-hosts", ..ListWatch::all("/api/v1/configmaps") },
         put: |cache, change| put(&mut cache.stored_hosts, change),
         is_needed: |_| true,
     },
@@ -62,25 +53,25 @@ pub const WATCHED_KINDS: [WatchedKind; 18] = [
         put(&mut cache.gateway_classes, change)
     }),
     watched("Gateway", "/apis/gateway.networking.k8s.io/v1/gateways", |cache, change| put(&mut cache.gateways, change)),
-    optional("ListenerSet", "/apis/gateway.networking.k8s.io/v1/listenersets", |cache, change| {
+    watched("ListenerSet", "/apis/gateway.networking.k8s.io/v1/listenersets", |cache, change| {
         put(&mut cache.listener_sets, change)
     }),
     watched("HTTPRoute", "/apis/gateway.networking.k8s.io/v1/httproutes", |cache, change| {
         put(cache.routes_mut(RouteKind::Http), change)
     }),
-    optional("GRPCRoute", "/apis/gateway.networking.k8s.io/v1/grpcroutes", |cache, change| {
+    watched("GRPCRoute", "/apis/gateway.networking.k8s.io/v1/grpcroutes", |cache, change| {
         put(cache.routes_mut(RouteKind::Grpc), change)
     }),
-    optional("TLSRoute", "/apis/gateway.networking.k8s.io/v1/tlsroutes", |cache, change| {
+    watched("TLSRoute", "/apis/gateway.networking.k8s.io/v1/tlsroutes", |cache, change| {
         put(cache.routes_mut(RouteKind::Tls), change)
     }),
-    optional("TCPRoute", "/apis/gateway.networking.k8s.io/v1/tcproutes", |cache, change| {
+    watched("TCPRoute", "/apis/gateway.networking.k8s.io/v1/tcproutes", |cache, change| {
         put(cache.routes_mut(RouteKind::Tcp), change)
     }),
-    optional("UDPRoute", "/apis/gateway.networking.k8s.io/v1/udproutes", |cache, change| {
+    watched("UDPRoute", "/apis/gateway.networking.k8s.io/v1/udproutes", |cache, change| {
         put(cache.routes_mut(RouteKind::Udp), change)
     }),
-    optional("BackendTLSPolicy", "/apis/gateway.networking.k8s.io/v1/backendtlspolicies", |cache, change| {
+    watched("BackendTLSPolicy", "/apis/gateway.networking.k8s.io/v1/backendtlspolicies", |cache, change| {
         put(&mut cache.backend_tls_policies, change)
     }),
     // The version that every release of the Gateway API serves.
@@ -93,7 +84,6 @@ pub const WATCHED_KINDS: [WatchedKind; 18] = [
         kind: "ConfigMap",
         source: ListWatch {
             filter: |config_map| config_map["data"]["ca.crt"].is_string(),
-            optional: true,
             ..ListWatch::all("/api/v1/configmaps")
         },
         put: |cache, change| put(&mut cache.ca_config_maps, change),

@@ -45,14 +45,11 @@ pub struct ListWatch {
     pub field_selector: &'static str,
     /// Objects that fail this test count as absent, and are dropped as soon as they arrive.
     pub filter: fn(&Value) -> bool,
-    /// A forbidden list counts as empty. A pod can run a newer binary than its ClusterRole was written for, and must
-    /// still become ready.
-    pub optional: bool,
 }
 
 impl ListWatch {
     pub const fn all(path: &'static str) -> Self {
-        Self { path, field_selector: "", filter: |_| true, optional: false }
+        Self { path, field_selector: "", filter: |_| true }
     }
 
     pub fn id(&self) -> WatchId {
@@ -116,18 +113,10 @@ async fn list_and_watch_forever(
     loop {
         let result = list_and_watch(client, source, quota, stall, &on_listed_change).await;
 
-        // Objects that were listed once are kept if the permission is lost.
         let was_listed = has_listed.load(Ordering::Relaxed);
-        let is_forbidden = |error: &anyhow::Error| source.optional && !was_listed && code(error) == Some(403);
         let delay = match result {
             Ok(()) => Duration::ZERO,
-            Err(error) if code(&error) == Some(404) || is_forbidden(&error) => {
-                if is_forbidden(&error) && !is_reported_missing {
-                    tracing::warn!(
-                        path = source.path,
-                        "listing is forbidden, so these objects are ignored; apply `raftsman gateway --manifest` again"
-                    );
-                }
+            Err(error) if code(&error) == Some(404) => {
                 if was_listed || !is_reported_missing {
                     on_change(Change::Replace(Vec::new()));
                 }

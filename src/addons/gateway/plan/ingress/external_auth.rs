@@ -44,6 +44,8 @@ pub struct Scope<'a> {
     pub cache: &'a ObjectCache,
     pub namespace: &'a str,
     pub hosts: &'a HostNamespaces<'a>,
+    /// Like `hosts`, with the rules that are refused because another namespace owns their host.
+    pub claimed_hosts: &'a HostNamespaces<'a>,
     /// The proxy's own addresses.
     pub addresses: &'a [IpAddr],
     pub record: &'a HostRecord,
@@ -117,9 +119,17 @@ fn server(url: &Url<'_>, scope: Scope<'_>, draft: &mut TableBuilder) -> Result<A
         return Err(format!("a tenant cannot use port {port} of a server that is not a Service"));
     }
 
-    let namespaces = scope.hosts.get(&HostPattern::Exact(host.clone())).filter(|_| matches!(port, 80 | 443));
+    let pattern = HostPattern::Exact(host.clone());
+    let namespaces = scope.hosts.get(&pattern).filter(|_| matches!(port, 80 | 443));
+    let claimants = scope.claimed_hosts.get(&pattern).filter(|_| matches!(port, 80 | 443));
     let served = match namespaces.into_iter().flatten().copied().collect::<Vec<&str>>()[..] {
         ref all if all.contains(&scope.namespace) => return Ok(own_route),
+        // The owner's application would answer in place of this namespace's server, and might admit everyone.
+        _ if claimants.is_some_and(|all| all.contains(scope.namespace)) => {
+            return Err(format!(
+                "this namespace has a rule for {host}, but does not own the host; name the server by its Service"
+            ));
+        }
         [only] => Some(ServedHost { namespace: only.to_owned(), addresses: scope.addresses.to_vec() }),
         [] if !url.tls => {
             return Err(
@@ -173,7 +183,10 @@ fn ambiguous_service(host: &str) -> Option<NamespacedName> {
     }
 }
 
-/// Records the ambiguous names that selected a Service before the upgrade, so that they keep doing so.
+/// Records the ambiguous names that select a Service when the gateway first runs, so that they keep doing so.
+///
+/// The Ingresses that exist by then were written for a proxy that asks cluster DNS, such as ingress-nginx. Taking their
+/// names for public ones would send clients' credentials to a stranger, and let that stranger admit anyone.
 pub fn record_auth_services(cache: &ObjectCache, settings: &Settings, record: &mut HostRecord) {
     let previous = cache.host_records(settings).first().copied();
     record.auth_services = previous.map(|previous| previous.auth_services.clone()).unwrap_or_default();

@@ -66,20 +66,25 @@ fn class<'a>(cache: &'a ObjectCache, settings: &Settings, ingress: &Ingress) -> 
     })
 }
 
-/// Adds the rules and certificates of all served Ingresses to the table, and returns warnings about them.
-pub fn plan(cache: &ObjectCache, settings: &Settings, owners: &HostOwners, draft: &mut TableBuilder) -> Vec<Warning> {
-    let owned: Vec<_> = served(cache, settings)
-        .into_iter()
-        .map(|(name, ingress)| (name, claims::without_foreign_hosts(ingress, owners)))
-        .collect();
-    let mut served: Vec<_> = owned.iter().map(|(name, ingress)| (*name, ingress)).collect();
-
-    let mut host_namespaces = HostNamespaces::new();
-    for &(name, ingress) in &served {
+fn namespaces_by_host<'a>(ingresses: &[(&'a NamespacedName, &Arc<Ingress>)]) -> HostNamespaces<'a> {
+    let mut namespaces = HostNamespaces::new();
+    for &(name, ingress) in ingresses {
         for host in rules(ingress).iter().map(rule_host) {
-            host_namespaces.entry(host).or_default().insert(name.namespace.as_str());
+            namespaces.entry(host).or_default().insert(name.namespace.as_str());
         }
     }
+    namespaces
+}
+
+/// Adds the rules and certificates of all served Ingresses to the table, and returns warnings about them.
+pub fn plan(cache: &ObjectCache, settings: &Settings, owners: &HostOwners, draft: &mut TableBuilder) -> Vec<Warning> {
+    let claimed = served(cache, settings);
+    let owned: Vec<_> =
+        claimed.iter().map(|&(name, ingress)| (name, claims::without_foreign_hosts(ingress, owners))).collect();
+    let mut served: Vec<_> = owned.iter().map(|(name, ingress)| (*name, ingress)).collect();
+
+    let host_namespaces = namespaces_by_host(&served);
+    let claimed_hosts = namespaces_by_host(&claimed);
     let service = settings.service.as_ref().and_then(|service| cache.services.get(service));
     let addresses = service.into_iter().flat_map(|service| status::addresses(service));
     let addresses: Vec<IpAddr> =
@@ -89,6 +94,7 @@ pub fn plan(cache: &ObjectCache, settings: &Settings, owners: &HostOwners, draft
         cache,
         namespace,
         hosts: &host_namespaces,
+        claimed_hosts: &claimed_hosts,
         addresses: &addresses,
         has_system_cas,
         record: &owners.record,

@@ -21,9 +21,6 @@ pub struct HostRecord {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ownership {
     pub owner: String,
-    /// Other namespaces that have served the host since the record was created.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub legacy: BTreeSet<String>,
 }
 
 #[derive(Debug, Clone, Deserialize)]
@@ -37,7 +34,7 @@ pub struct StoredRecord {
 impl From<ConfigMap> for StoredRecord {
     fn from(config_map: ConfigMap) -> Self {
         let text = config_map.data.as_ref().and_then(|data| data.get(KEY));
-        // A damaged record counts as empty. An absent one would admit every current user of a host.
+        // A damaged record counts as empty. An absent one would record every current `auth-url` Service.
         let record = text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
 
         Self { resource_version: config_map.metadata.resource_version, record }

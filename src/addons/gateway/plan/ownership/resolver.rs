@@ -129,7 +129,7 @@ impl<'a> Resolver<'a> {
             let covering = index.covering(host);
 
             let admitted = match assigned.find(&text).next() {
-                Some(owners) => Some(self.admit(address, host, owners, &BTreeSet::new(), &covering)),
+                Some(owners) => Some(self.admit(address, host, owners, &covering)),
                 None => self.admit_by_first_use(address, host, &covering),
             };
             if let Some(admitted) = admitted {
@@ -167,9 +167,8 @@ impl<'a> Resolver<'a> {
         let has_room = |owner: &&str| self.free_bytes.get(*owner).is_none_or(|free| *free >= size(owner));
         let users: Vec<&str> = exact.iter().map(|claim| claim.namespace()).collect();
 
-        let previous: Vec<&'a Ownership> =
-            self.previous.iter().filter_map(|record| record.addresses.get(address)?.get(name)).collect();
-        let kept = previous.iter().map(|entry| entry.owner.as_str()).find(|owner| self.keeps_host(owner, &users));
+        let previous = self.previous.iter().copied().filter_map(|record| record.addresses.get(address)?.get(name));
+        let kept = previous.map(|entry| entry.owner.as_str()).find(|owner| self.keeps_host(owner, &users));
         let trusted = users.iter().copied().find(|user| !self.is_tenant(user));
 
         let Some(owner) = kept.or(trusted).or_else(|| users.iter().copied().find(has_room)) else {
@@ -188,14 +187,9 @@ impl<'a> Resolver<'a> {
             *free = free.saturating_sub(size(owner));
         }
 
-        let was_served =
-            |user: &str| self.previous.is_empty() || previous.first().is_some_and(|entry| entry.legacy.contains(user));
-        let others = covering.iter().map(|claim| claim.namespace()).filter(|user| *user != owner);
-        let legacy = others.filter(|user| was_served(user) && !self.is_tenant(user)).map(str::to_owned).collect();
-
-        let admitted = self.admit(address, host, &BTreeSet::from([owner]), &legacy, covering);
+        let admitted = self.admit(address, host, &BTreeSet::from([owner]), covering);
         let entries = self.record.addresses.entry(address.to_owned()).or_default();
-        entries.insert(name.clone(), Ownership { owner: owner.to_owned(), legacy });
+        entries.insert(name.clone(), Ownership { owner: owner.to_owned() });
         Some(admitted)
     }
 
@@ -217,7 +211,6 @@ impl<'a> Resolver<'a> {
         address: &str,
         host: &HostPattern,
         owners: &Namespaces<'a>,
-        legacy: &BTreeSet<String>,
         covering: &[&'a Claim<'a>],
     ) -> BTreeSet<String> {
         let mut admitted: BTreeSet<String> = self.sharers(owners, covering).into_iter().map(str::to_owned).collect();
@@ -225,21 +218,12 @@ impl<'a> Resolver<'a> {
 
         let owner = owners.first().copied().unwrap_or_default();
         for claim in covering.iter().filter(|claim| !admitted.contains(claim.namespace())) {
-            if legacy.contains(claim.namespace()) {
-                self.add_conflict(host, owner, claim, "is still served");
-
-                let message = format!(
-                    "Host {host} belongs to namespace {owner}. This object is served only because it predates host \
-                     ownership. The owner can confirm that with the annotation {SHARE_ANNOTATION}"
-                );
-                self.warn(claim, "HostSharedAcrossNamespaces", message);
-            } else if claim.host == *host {
-                self.add_conflict(host, owner, claim, "is refused");
+            if claim.host == *host {
+                self.add_conflict(host, owner, claim);
                 self.warn(claim, REFUSED_REASON, refusal_message(host));
             }
         }
 
-        admitted.extend(legacy.iter().cloned());
         admitted
     }
 
@@ -264,13 +248,13 @@ impl<'a> Resolver<'a> {
         sharers
     }
 
-    fn add_conflict(&mut self, host: &HostPattern, owner: &str, claim: &Claim<'a>, outcome: &str) {
+    fn add_conflict(&mut self, host: &HostPattern, owner: &str, claim: &Claim<'a>) {
         let count = self.conflict_counts.entry(claim.namespace()).or_default();
         *count += 1;
 
         if *count <= MAX_CONFLICTS_PER_NAMESPACE && self.record.conflicts.len() < MAX_CONFLICTS {
             let name = NamespacedName::from_metadata(claim.metadata);
-            self.record.conflicts.push(format!("{host} belongs to {owner}; {} {name} {outcome}", claim.kind));
+            self.record.conflicts.push(format!("{host} belongs to {owner}; {} {name} is refused", claim.kind));
         }
     }
 

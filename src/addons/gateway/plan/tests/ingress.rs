@@ -285,7 +285,11 @@ spec:
       - { path: '/admin(?!x)', pathType: ImplementationSpecific, backend: { service: { name: web, port: { number: 1 } } } }
 ---
 kind: Ingress
-metadata: { name: public, namespace: shop, creationTimestamp: '2020-01-01T00:00:00Z' }
+metadata:
+  name: public
+  namespace: shop
+  creationTimestamp: '2020-01-01T00:00:00Z'
+  annotations: { raftsman.io/share-hosts-with: default }
 spec:
   rules:
   - host: a.com

@@ -8,7 +8,7 @@ use crate::serve::policy::AuthServer;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// Plans as a restarted replica does, with only the stored record. `None` is the first plan after an upgrade.
+/// Plans as a restarted replica does, with only the stored record. `None` is the first plan after the installation.
 fn plan_after(record: Option<&HostRecord>, objects: &[Value]) -> Plan {
     let documents: Vec<String> = objects.iter().map(|object| serde_yaml::to_string(object).unwrap()).collect();
     let mut cache = cache_from_yaml(&format!("{BASE_OBJECTS}{}", documents.join("---\n")));
@@ -134,16 +134,33 @@ fn released_host_does_not_pass_to_a_waiting_tenant() {
 }
 
 #[test]
-fn upgrade_keeps_serving_and_lists_the_conflict() {
-    for host in ["a.com", "*.com", ""] {
-        let objects = [owner(), ingress("shop", host, "/")];
-        let first = plan_after(None, &objects);
-        let second = plan_after(Some(&first.hosts), &objects);
+fn the_first_plan_gives_a_host_to_its_oldest_user() {
+    let plan = plan_after(None, &[owner(), ingress("shop", "a.com", "/")]);
 
-        assert_eq!(["a.com/app", "a.com/"].map(|url| lookup(&second, url)), ["1", "11"]);
-        assert!(second.hosts.conflicts[0].ends_with("is still served"));
-        assert_eq!(first.hosts, second.hosts);
-    }
+    assert_eq!(lookup(&plan, "a.com/app"), "11");
+    assert_eq!(plan.hosts.conflicts, ["a.com belongs to shop; Ingress default/a is refused"]);
+}
+
+#[test]
+fn a_record_with_unknown_fields_keeps_its_owners() {
+    let stored = json!({ "addresses": { "": { "a.com": { "owner": "default", "legacy": ["shop"] } } } });
+    let record: HostRecord = serde_json::from_value(stored).unwrap();
+
+    let plan = plan_after(Some(&record), &[owner(), ingress("shop", "a.com", "/")]);
+    assert_eq!(["a.com/app", "a.com/"].map(|url| lookup(&plan, url)), ["1", ""]);
+}
+
+#[test]
+fn the_owner_does_not_answer_for_a_refused_auth_server() {
+    let mut guarded = ingress("shop", "b.com", "/");
+    guarded["metadata"]["name"] = json!("b");
+    let guarded = annotated(guarded, "nginx.ingress.kubernetes.io/auth-url", "https://a.com/oauth2/auth");
+
+    let plan = plan_owned(&[ingress("default", "a.com", "/"), ingress("shop", "a.com", "/oauth2"), guarded]);
+    assert!(
+        plan.table.routes.iter().filter_map(|route| route.policies.as_ref()).all(|all| all.external_auth.is_none())
+    );
+    assert!(plan.warnings.iter().any(|warning| warning.message.contains("does not own the host")));
 }
 
 #[test]
@@ -192,8 +209,8 @@ fn namespace_can_neither_take_nor_block_a_public_auth_url() {
     };
     assert!(!uses_service(plan_owned(&objects)));
 
-    let upgraded = plan_after(None, &objects);
-    assert!(uses_service(plan_after(Some(&upgraded.hosts), &objects)));
+    let installed = plan_after(None, &objects);
+    assert!(uses_service(plan_after(Some(&installed.hosts), &objects)));
 
     objects.push(assignment("shop", "*.shop"));
     assert!(uses_service(plan_owned(&objects)));
@@ -256,9 +273,6 @@ fn long_share_list_of_a_tenant_is_ignored() {
 fn nested_wildcards_of_one_object_count_once_for_a_host() {
     let mut nested = ingress("shop", "*.b.com", "/");
     nested["spec"]["tls"] = json!([{ "hosts": ["*.com"] }]);
-
-    let plan = plan_after(None, &[ingress("default", "a.b.com", "/app"), nested.clone()]);
-    assert_eq!(plan.hosts.conflicts, ["a.b.com belongs to default; Ingress shop/a is still served"]);
 
     let plan = plan_owned(&[assignment("default", "*.b.com"), nested]);
     assert_eq!(plan.hosts.conflicts, ["*.b.com belongs to default; Ingress shop/a is refused"]);

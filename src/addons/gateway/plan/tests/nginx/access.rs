@@ -63,6 +63,11 @@ fn invalid_access_control_denies_and_names_the_cause() {
     }
 }
 
+fn shared_with_shop(mut ingress: Value) -> Value {
+    ingress["metadata"]["annotations"]["raftsman.io/share-hosts-with"] = json!("shop");
+    ingress
+}
+
 #[test]
 fn unknown_snippet_closes_the_host_only_in_its_namespace() {
     let denied = |snippet: &str| {
@@ -73,7 +78,7 @@ fn unknown_snippet_closes_the_host_only_in_its_namespace() {
         other_host["spec"]["rules"][0]["host"] = json!("b.com");
 
         let guard = ingress("guard", "/guard", &[("server-snippet", snippet)]);
-        let plan = plan_objects(&[ingress("app", "/", &[]), guard, foreign, other_host]);
+        let plan = plan_objects(&[shared_with_shop(ingress("app", "/", &[])), guard, foreign, other_host]);
         ["a.com/guard", "a.com/admin", "a.com/foreign", "b.com/"].map(|url| route(&plan, url).unwrap().denied)
     };
 
@@ -212,7 +217,7 @@ fn client_certificates_cover_the_host_within_the_namespace() {
     foreign["metadata"]["namespace"] = json!("shop");
     let plan = plan_objects(&[
         ingress("a", "/", &[("auth-tls-secret", "default/pki")]),
-        ingress("b", "/sibling", &[]),
+        shared_with_shop(ingress("b", "/sibling", &[])),
         ingress("solver", "/.well-known/acme-challenge/token", &[]),
         foreign,
     ]);
