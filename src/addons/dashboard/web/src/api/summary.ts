@@ -6,8 +6,7 @@ import { isLarge, type NodeSummary, type PodSummary } from '../model/summary';
 import { json, JSON_TYPE } from './request';
 import { Refused } from './status';
 
-/** An older master responds with an ordinary list. */
-const SUMMARY = `application/json;as=Summary;g=raftsman.io;v=v1,${JSON_TYPE}`;
+const SUMMARY = 'application/json;as=Summary;g=raftsman.io;v=v1';
 /** A watch would deliver every change of every pod, so summaries are polled. In milliseconds. */
 const REFRESH_INTERVAL = 10_000;
 const RETRY_DELAY = 1000;
@@ -16,7 +15,7 @@ const MAX_ROWS = 200;
 const MAX_WARNINGS = 500;
 
 export interface Loaded<T> {
-  /** Absent if the request was refused, or if the master is too old. */
+  /** Absent if the request was refused. */
   value?: T;
   refusal: Refused | null;
 }
@@ -29,10 +28,9 @@ export interface Summaries {
 }
 
 /** Throws errors that a retry may fix. */
-async function load<T extends { kind: string }>(url: string, kind: string, signal: AbortSignal): Promise<Loaded<T>> {
+async function load<T>(url: string, accept: string, signal: AbortSignal): Promise<Loaded<T>> {
   try {
-    const value = await json<T>(url, { accept: SUMMARY, signal });
-    return { value: value.kind === kind ? value : undefined, refusal: null };
+    return { value: await json<T>(url, { accept, signal }), refusal: null };
   } catch (error) {
     if (error instanceof Refused && !error.passes) return { refusal: error };
     throw error;
@@ -45,14 +43,14 @@ async function follow(within: string, signal: AbortSignal, publish: (summaries: 
   while (!signal.aborted) {
     try {
       const [pods, nodes] = await Promise.all([
-        load<PodSummary>(`${within}/pods?limit=${MAX_ROWS}`, 'PodSummary', signal),
-        load<NodeSummary>('/api/v1/nodes', 'NodeSummary', signal),
+        load<PodSummary>(`${within}/pods?limit=${MAX_ROWS}`, SUMMARY, signal),
+        load<NodeSummary>('/api/v1/nodes', SUMMARY, signal),
       ]);
       if (signal.aborted) return;
       publish({ pods, nodes, warnings });
       if (!isLarge(pods.value, nodes.value)) return;
       const url = `${within}/events?fieldSelector=type%3DWarning&limit=${MAX_WARNINGS}`;
-      warnings = (await load<{ kind: string; items: Thing[] }>(url, 'EventList', signal)).value?.items ?? [];
+      warnings = (await load<{ items: Thing[] }>(url, JSON_TYPE, signal)).value?.items ?? [];
       if (signal.aborted) return;
       publish({ pods, nodes, warnings });
       do await sleep(REFRESH_INTERVAL);
