@@ -1,7 +1,6 @@
 //! Summaries of pod and node lists, for `raftsman status` and the dashboard of a large cluster.
 //!
-//! A summary is a representation of a list, requested by `Accept`. So it needs the same permission as the list, and
-//! an older master responds with the next acceptable format.
+//! A summary is a representation of a list, requested by `Accept`. So it needs the same permission as the list.
 
 use super::chunk_queue::Throttle;
 use super::negotiate::accepted;

@@ -22,7 +22,7 @@ pub(super) struct ContinueToken {
     rv: i64,
     /// Namespace (empty for cluster-scoped kinds) and name of the last object returned.
     start: (String, String),
-    /// When the first page was served, RFC 3339. Empty in inconsistent tokens and in those of older masters.
+    /// When the first page was served, RFC 3339. Empty in inconsistent tokens.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     at: String,
 }

@@ -42,7 +42,6 @@ pub(crate) async fn fault(
     Err(match error.code() {
         Code::PermissionDenied => Status::new(403, "Forbidden", format!("node {node}: {}", error.message())),
         Code::AlreadyExists => Status::new(409, "Conflict", error.message()),
-        Code::Unimplemented => Status::bad_request(format!("node {node} cannot inject faults: upgrade it to 0.2.0")),
         _ => location.node_error(&error),
     })
 }

@@ -164,7 +164,7 @@ mod tests {
     use super::*;
     use crate::stream::{NodeClients, NodeTunnels};
     use hyper_util::rt::{TokioExecutor, TokioIo};
-    use raftsman_proto::v1::MetricsRequest;
+    use raftsman_proto::v1::StatsRequest;
     use std::error::Error as _;
     use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
     use tokio::net::{TcpListener, TcpSocket};
@@ -243,7 +243,7 @@ mod tests {
         socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
         let address = NodeAddress::new("n1", socket.local_addr().unwrap());
         let clients = NodeClients::plain();
-        let request = async || clients.agent(&address).unwrap().metrics(MetricsRequest {}).await.unwrap_err();
+        let request = async || clients.agent(&address).unwrap().stats(StatsRequest::default()).await.unwrap_err();
         let down = request().await;
         assert!(down.code() == Code::Unavailable && down.message().contains("refused"), "{down}");
         assert!(down.source().is_some());

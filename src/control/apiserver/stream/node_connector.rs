@@ -5,8 +5,8 @@
 use crate::dialer::Io;
 use raftsman_config::Role;
 use raftsman_pki::HostIdentity;
+use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
-use rustls::{AlertDescription, ClientConfig};
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
@@ -83,7 +83,7 @@ impl NodeConnector {
     }
 
     /// Returns the connection that is ready first. The direct path is always tried, and has a head start unless the
-    /// node needed a tunnel last time. The error's kind is `Unsupported` if the agent rejects the ALPN protocol.
+    /// node needed a tunnel last time.
     pub async fn connect(&self) -> io::Result<(Box<dyn Io>, Path)> {
         let expects_tunnel = self.expects_tunnel.load(Relaxed);
         let accepted = AtomicBool::new(false);
@@ -137,8 +137,7 @@ impl NodeConnector {
     async fn handshake(&self, transport: Box<dyn Io>) -> io::Result<Box<dyn Io>> {
         let Some(config) = &self.tls else { return Ok(transport) };
         let handshake = TlsConnector::from(config.clone()).connect(ServerName::from(self.node.socket.ip()), transport);
-        let stream = timeout(HANDSHAKE_TIMEOUT, handshake).await.map_err(|_| timed_out("TLS handshake"))?;
-        let stream = stream.map_err(classify_handshake_error)?;
+        let stream = timeout(HANDSHAKE_TIMEOUT, handshake).await.map_err(|_| timed_out("TLS handshake"))??;
         let leaf = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
         let host = leaf.and_then(|leaf| HostIdentity::from_der(leaf)).unwrap_or_default();
         if host.name != self.node.name || !host.roles.contains(&Role::Node) {
@@ -152,18 +151,8 @@ fn timed_out(step: &str) -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, format!("{step} timed out"))
 }
 
-fn classify_handshake_error(error: io::Error) -> io::Error {
-    let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
-    if matches!(cause, Some(rustls::Error::AlertReceived(AlertDescription::NoApplicationProtocol))) {
-        return io::Error::new(io::ErrorKind::Unsupported, error);
-    }
-    error
-}
-
 fn both_failed(direct: &io::Error, tunnel: &io::Error) -> io::Error {
-    let is_unsupported = [direct.kind(), tunnel.kind()].contains(&io::ErrorKind::Unsupported);
-    let kind = if is_unsupported { io::ErrorKind::Unsupported } else { io::ErrorKind::Other };
-    io::Error::new(kind, format!("{direct}; tunnel failed: {tunnel}"))
+    io::Error::other(format!("{direct}; tunnel failed: {tunnel}"))
 }
 
 #[cfg(test)]
@@ -263,16 +252,6 @@ mod tests {
         let (connector, socket) = connector(&CertificateAuthority::generate("test").unwrap(), "n1");
         let _silent = socket.listen(8).unwrap();
         assert_eq!(connect(&connector).await, Ok(Path::Tunnel));
-    }
-
-    #[tokio::test]
-    async fn a_protocol_that_is_rejected_in_the_tunnel_is_unsupported() {
-        let ca = CertificateAuthority::generate("test").unwrap();
-        let (mut connector, _socket) = connector(&ca, "n1");
-        connector.tls = Some(issue(&ca, "m1", Role::Master).client_config(&[b"http/1.1".as_slice()]).unwrap());
-        for expected in [io::ErrorKind::Unsupported, io::ErrorKind::Other] {
-            assert_eq!(connector.connect().await.err().map(|error| error.kind()), Some(expected));
-        }
     }
 
     #[tokio::test]

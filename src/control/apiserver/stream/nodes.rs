@@ -118,55 +118,19 @@ impl NodeClients {
         NodeConnector::new(node.clone(), self.tls_config(b"h2")?, None).connect().await.map(drop)
     }
 
-    /// Opens an HTTP/1.1 connection to the node's kubelet API, which shares the port and the tunnels with gRPC. `None`
-    /// if the agent is of a version without that API.
+    /// Opens an HTTP/1.1 connection to the node's kubelet API, which shares the port and the tunnels with gRPC.
     ///
     /// # Errors
     ///
     /// The node is unreachable.
-    pub(super) async fn connect_kubelet_api(&self, node: &NodeAddress) -> io::Result<Option<Box<dyn Io>>> {
-        match NodeConnector::new(node.clone(), self.tls_config(b"http/1.1")?, self.tunnels.clone()).connect().await {
-            Ok((connection, _)) => Ok(Some(connection)),
-            Err(error) if error.kind() == io::ErrorKind::Unsupported => Ok(None),
-            Err(error) => Err(error),
-        }
+    pub(super) async fn connect_kubelet_api(&self, node: &NodeAddress) -> io::Result<Box<dyn Io>> {
+        let connector = NodeConnector::new(node.clone(), self.tls_config(b"http/1.1")?, self.tunnels.clone());
+        let (connection, _) = connector.connect().await?;
+
+        Ok(connection)
     }
 
     fn tls_config(&self, protocol: &[u8]) -> io::Result<Option<Arc<ClientConfig>>> {
         self.tls.as_ref().map(|tls| tls.current().client_config(&[protocol])).transpose()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use raftsman_config::Role;
-    use raftsman_pki::{CertificateAuthority, HostProfile};
-    use tokio::net::TcpListener;
-    use tokio_rustls::TlsAcceptor;
-
-    #[tokio::test]
-    async fn an_agent_that_serves_only_grpc_is_told_from_an_unreachable_one() {
-        let ca = CertificateAuthority::generate("test").unwrap();
-        let profile = HostProfile {
-            name: "n1".to_owned(),
-            roles: vec![Role::Master, Role::Node],
-            addresses: Vec::new(),
-            kubernetes_service_ip: None,
-            domain: "cluster.local".to_owned(),
-            extra_sans: Vec::new(),
-        };
-        let issued = ca.issue_host(&profile).unwrap();
-        let pems = Pems { ca: ca.certificate().to_owned(), certificate: issued.certificate, key: issued.key };
-
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let node = NodeAddress::new("n1", listener.local_addr().unwrap());
-        let acceptor = TlsAcceptor::from(pems.grpc_server_config().unwrap());
-        let agent = tokio::spawn(async move { acceptor.accept(listener.accept().await.unwrap().0).await.is_err() });
-
-        let clients = NodeClients::new(pems.into());
-        assert!(matches!(clients.connect_kubelet_api(&node).await, Ok(None)));
-        assert!(agent.await.unwrap());
-        assert!(clients.connect_kubelet_api(&node).await.is_err());
     }
 }

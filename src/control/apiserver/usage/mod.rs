@@ -6,7 +6,6 @@ mod node_pods;
 mod scrape;
 
 pub(crate) use node_pods::node_pods;
-pub(crate) use scrape::scrape_metrics;
 
 use crate::http::Handler;
 use crate::read::Filter;

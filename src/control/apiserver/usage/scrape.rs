@@ -2,7 +2,7 @@
 
 use crate::stream::{NodeAddress, NodeClients};
 use futures::future::join_all;
-use raftsman_proto::v1::{MetricsRequest, StatsRequest, StatsResponse};
+use raftsman_proto::v1::{StatsRequest, StatsResponse};
 use std::collections::HashMap;
 use std::io;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use tokio::time::timeout;
 const SCRAPE_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ScrapeError {
+enum ScrapeError {
     /// No client for the node could be set up.
     #[error(transparent)]
     Client(#[from] io::Error),
@@ -49,12 +49,6 @@ async fn scrape_node(
 ) -> Result<StatsResponse, ScrapeError> {
     let mut agent = nodes.agent(address)?;
     within_timeout(agent.stats(StatsRequest { past_of: past_of.map(str::to_owned) })).await
-}
-
-/// Returns a node's metrics in the Prometheus text format.
-pub(crate) async fn scrape_metrics(nodes: &NodeClients, address: &NodeAddress) -> Result<String, ScrapeError> {
-    let mut agent = nodes.agent(address)?;
-    Ok(within_timeout(agent.metrics(MetricsRequest {})).await?.text)
 }
 
 async fn within_timeout<T>(call: impl Future<Output = tonic::Result<tonic::Response<T>>>) -> Result<T, ScrapeError> {

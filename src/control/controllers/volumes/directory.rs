@@ -1,9 +1,9 @@
 //! Reclaims released local-path volumes with policy Delete: orders the node to delete the directory, and keeps the
 //! object until the node has reported.
 
-use k8s_openapi::api::core::v1::{Node, PersistentVolume};
-use raftsman_api::volumes::{DELETES_ON_ORDER, DeleteOrder, directory_name, directory_node};
-use raftsman_reconciler::objects::{self, NODES};
+use k8s_openapi::api::core::v1::PersistentVolume;
+use raftsman_api::volumes::{DeleteOrder, directory_name, directory_node};
+use raftsman_reconciler::objects::NODES;
 use raftsman_state::Key;
 use raftsman_state::View;
 
@@ -27,7 +27,7 @@ pub(super) fn reclaim(view: &View, volume: &PersistentVolume) -> Reclaim {
         Reclaim::Abandon(format!("directory {directory:?} on node {name:?} is not deleted: {cause}"))
     };
 
-    let node = objects::get::<Node>(view, &Key::new(&NODES, "", name));
+    let node = view.get(&Key::new(&NODES, "", name));
     match (DeleteOrder::from_volume(volume), node) {
         (Some(DeleteOrder::Done), _) => Reclaim::Finish,
         // The order may have been withdrawn, and the directory used again, after the backup was taken.
@@ -35,13 +35,7 @@ pub(super) fn reclaim(view: &View, volume: &PersistentVolume) -> Reclaim {
             abandon("the order predates a restore of the cluster; see `raftsman orphans list`")
         }
         (_, None) => abandon("the node is not in the cluster"),
-        // An older agent never reports; it deletes the directory when the object disappears.
-        (_, Some((_, node))) if !deletes_on_order(&node) => Reclaim::Finish,
         (Some(DeleteOrder::Pending(_)), _) => Reclaim::Wait,
         (None, _) => Reclaim::Order(DeleteOrder::Pending(view.epoch()).annotation(volume)),
     }
-}
-
-pub(super) fn deletes_on_order(node: &Node) -> bool {
-    node.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(DELETES_ON_ORDER))
 }

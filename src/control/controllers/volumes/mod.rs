@@ -138,10 +138,7 @@ impl Controller for PersistentVolumeController {
         } else if key.resource == *NODES {
             // Volumes that the node was to recycle may need another node.
             let node = objects::decode::<Node>(&change.object);
-            let before = change.previous.as_ref().and_then(|before| objects::decode::<Node>(before));
-            let can_delete = |node: &Option<Arc<Node>>| node.as_deref().is_some_and(directory::deletes_on_order);
-            let downgraded = can_delete(&before) && !can_delete(&node);
-            if change.deleted || downgraded || node.is_some_and(|node| volume::is_down(&node)) {
+            if change.deleted || node.is_some_and(|node| volume::is_down(&node)) {
                 let volumes =
                     view.by_index(VOLUME_NODE_INDEX, key.name()).filter(|object| object.key.resource == *VOLUMES);
                 keys.extend(volumes.map(|volume| volume.key.clone()));

@@ -17,7 +17,7 @@ const MAX_VERSION_CHARS: usize = 64;
 #[serde(rename_all = "camelCase", default)]
 pub struct ClusterFacts {
     pub version: String,
-    /// `None` for a cluster without nodes, and from release 0.1.
+    /// `None` for a cluster without nodes.
     pub has_ready_node: Option<bool>,
 }
 

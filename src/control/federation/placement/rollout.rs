@@ -211,7 +211,7 @@ fn placed<'a>(view: &View, members: &'a [Member], policy: &Policy, key: &Key, te
             template::render(&manifest, &overrides, member).ok().map(|rendered| template::revision(&rendered))
         };
 
-        // Release 0.1 recorded no revision.
+        // A stored Work may have no revision. It must not count as outdated, or it would be rolled out again.
         let revision = match work.spec.revision.as_str() {
             "" => template::revision(json_of(stored).at("spec.manifest")),
             recorded => recorded.to_owned(),

@@ -197,12 +197,9 @@ impl Work {
         time::parse(self.status.unready_time.as_deref()?).filter(|_| self.status.revision == self.spec.revision)
     }
 
-    /// The copy's `spec.replicas`. A member of release 0.1 does not report it, but has that many pods when it is ready.
+    /// The copy's `spec.replicas`; the assigned number until the member reports it.
     pub fn desired_replicas(&self) -> u32 {
-        let assumed =
-            if self.is_ready() && self.has_pods() { self.count("replicas") } else { self.spec.replicas.unwrap_or(0) };
-
-        self.status.counts.get(DESIRED_COUNT).copied().unwrap_or(assumed)
+        self.status.counts.get(DESIRED_COUNT).copied().or(self.spec.replicas).unwrap_or(0)
     }
 
     /// The cluster's name with the member's message, safe to show in a terminal.

@@ -37,10 +37,11 @@ pub(super) struct Host {
 /// Why it is not known which CAs a host trusts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum UnknownTrust {
-    OlderVersion,
+    /// The Node has no valid report.
+    NotReported,
     LacksKey,
     /// The request for a master's report failed.
-    NoReport {
+    RequestFailed {
         message: String,
     },
 }
@@ -53,7 +54,7 @@ impl Host {
             name: node.key.name().to_owned(),
             is_master: false,
             is_up: meta::condition_is_true(&json, "Ready"),
-            trust: trust.ok_or(UnknownTrust::OlderVersion),
+            trust: trust.ok_or(UnknownTrust::NotReported),
         }
     }
 
@@ -63,18 +64,18 @@ impl Host {
         self.trust.as_ref().is_ok_and(|trust| trust.bundle >= goal && is_renewed(trust))
     }
 
-    /// Whether it runs a version that can rotate, as far as is known.
+    /// Whether it can take part in a rotation, as far as is known.
     pub fn is_ready_to_rotate(&self) -> bool {
-        self.is_up && self.trust != Err(UnknownTrust::OlderVersion)
+        self.is_up && self.trust != Err(UnknownTrust::NotReported)
     }
 
     fn reason(&self) -> &str {
         match &self.trust {
             _ if !self.is_up && self.is_master => "unreachable",
             _ if !self.is_up => "not ready",
-            Err(UnknownTrust::OlderVersion) => "runs an older version",
+            Err(UnknownTrust::NotReported) => "has not reported its CAs",
             Err(UnknownTrust::LacksKey) => "lacks the CA's key",
-            Err(UnknownTrust::NoReport { message }) => message,
+            Err(UnknownTrust::RequestFailed { message }) => message,
             Ok(_) => "see its log",
         }
     }
@@ -199,7 +200,7 @@ mod tests {
         ]);
         let hosts: Vec<Host> = view.list(&Resource::from("nodes"), None).map(|node| Host::from_node(node)).collect();
 
-        assert_eq!(describe(&hosts), "n1 (runs an older version), n2 (not ready), n3 (see its log)");
+        assert_eq!(describe(&hosts), "n1 (has not reported its CAs), n2 (not ready), n3 (see its log)");
         assert!(list(&vec!["n".to_owned(); 12]).ends_with("n and 2 more"));
     }
 
@@ -253,7 +254,7 @@ mod tests {
             name: name.to_owned(),
             is_master: true,
             is_up: false,
-            trust: Err(UnknownTrust::NoReport { message: String::new() }),
+            trust: Err(UnknownTrust::RequestFailed { message: String::new() }),
         };
         assert!(keeps_quorum(&members, &[off("m1"), off("m4")]));
         assert!(!keeps_quorum(&members, &[off("m1"), off("m2")]));

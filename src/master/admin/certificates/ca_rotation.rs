@@ -308,10 +308,9 @@ impl CaRotation {
             let (is_up, trust) = match &response {
                 Ok(report) if report.has_key => (true, Ok(report.trust)),
                 Ok(_) => (true, Err(UnknownTrust::LacksKey)),
-                Err(status) if status.code() == tonic::Code::Unimplemented => (true, Err(UnknownTrust::OlderVersion)),
                 Err(status) => {
                     let message = status.message().to_owned();
-                    (status.code() == tonic::Code::Internal, Err(UnknownTrust::NoReport { message }))
+                    (status.code() == tonic::Code::Internal, Err(UnknownTrust::RequestFailed { message }))
                 }
             };
             hosts.push(Host { name: member.name.clone(), is_master: true, is_up, trust });

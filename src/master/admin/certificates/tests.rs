@@ -305,7 +305,7 @@ async fn a_rotation_skips_only_hosts_that_are_off_and_only_by_force() {
         assert!(rotation.retire(force).await.unwrap_err().message.contains("rotate-ca"));
         assert!(rotation.rotate(b"{}").await.unwrap_err().message.contains("n1 (not ready), n2 (not ready)"));
         fixture.set_ready("n1", "True").await;
-        assert!(rotation.rotate(force).await.unwrap_err().message.contains("n1 (runs an older version)"));
+        assert!(rotation.rotate(force).await.unwrap_err().message.contains("n1 (has not reported its CAs)"));
         assert_eq!(ca_files::record(&fixture.certificates.store.view()), raftsman_pki::CaRecord::default());
 
         fixture.set_ready("n1", "Unknown").await;
@@ -315,7 +315,7 @@ async fn a_rotation_skips_only_hosts_that_are_off_and_only_by_force() {
         }
         assert!(rotation.retire(b"{}").await.unwrap_err().message.contains("--force"));
         fixture.set_ready("n1", "True").await;
-        assert!(rotation.retire(force).await.unwrap_err().message.contains("n1 (runs an older version)"));
+        assert!(rotation.retire(force).await.unwrap_err().message.contains("n1 (has not reported its CAs)"));
         assert_eq!(fixture.ca_files(), (vec![1, 2], 2, 1));
 
         fixture.set_ready("n1", "Unknown").await;

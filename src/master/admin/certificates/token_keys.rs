@@ -311,7 +311,7 @@ impl TokenKeyRotation {
             let mut waiting = Vec::new();
             for (member, response) in members.all.iter().zip(responses) {
                 let reason = match response.map(|response| response.token_keys) {
-                    Ok(keys) if keys.is_empty() => "it runs an older version, or has no keys yet".to_owned(),
+                    Ok(keys) if keys.is_empty() => "it has no keys yet".to_owned(),
                     Ok(keys) if is_done(&keys) => {
                         held.extend(keys);
                         continue;

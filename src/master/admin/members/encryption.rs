@@ -26,8 +26,6 @@ pub(super) enum EncryptionError {
     Task(#[from] JoinError),
     #[error("the master is unreachable")]
     NoChannel,
-    #[error("the master runs an older version that does not support encryption")]
-    Unsupported,
     #[error("{}", .0.message())]
     Request(#[source] tonic::Status),
     #[error("no response within {} s", REQUEST_TIMEOUT.as_secs())]
@@ -59,7 +57,6 @@ impl MemberStatus {
             Ok(Ok(response)) => {
                 serde_json::from_slice(&response.into_inner().status).map_err(EncryptionError::InvalidResponse)
             }
-            Ok(Err(status)) if status.code() == tonic::Code::Unimplemented => Err(EncryptionError::Unsupported),
             Ok(Err(status)) => Err(EncryptionError::Request(status)),
             Err(_) => Err(EncryptionError::TimedOut),
         }

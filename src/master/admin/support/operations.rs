@@ -17,7 +17,7 @@ use raftsman_util::panic_guard::try_catch_blocking;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
-use tonic::{Code, Request, Response};
+use tonic::{Request, Response};
 
 const HOST_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -82,9 +82,6 @@ impl SupportOperations {
                 Ok(report) => return Ok(report),
                 Err(error) => format!("invalid report: {error}"),
             },
-            Ok(Err(status)) if status.code() == Code::Unimplemented => {
-                "it runs an older version without support bundles".to_owned()
-            }
             Ok(Err(status)) => format!("no report: {}", status.message()),
             Err(_) => format!("no response within {} s", HOST_TIMEOUT.as_secs()),
         };

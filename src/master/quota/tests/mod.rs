@@ -89,7 +89,7 @@ async fn growth_stops_at_the_smallest_voters_quota_and_resumes_after_a_delete() 
     f.create(&core("configmaps", "d"), data("x", 300_000)).await.unwrap();
 }
 
-/// Far over the quota, as after an upgrade from a version without one, or out of disk.
+/// Far over the quota, as after it was lowered, or out of disk.
 #[tokio::test]
 async fn full_store_completes_deletions_and_accepts_heartbeats() {
     for capacity in [(MIB / 8, false), (16 * MIB, true)] {

@@ -33,7 +33,7 @@ const PAGE_POLICY: &str = "default-src 'none'; sandbox";
 /// # Errors
 ///
 /// 400 for a port that is not the kubelet's, 403 for logs without `nodes/log`, 404 for a missing node, 405 for a write,
-/// 501 for an agent without the kubelet API, 503 if it is unreachable.
+/// 503 if the node is unreachable.
 pub(crate) async fn node_proxy(
     handler: &Handler,
     proxied: &Proxied<'_>,
@@ -54,7 +54,7 @@ pub(crate) async fn node_proxy(
 
     let name = proxied.reference.object_name()?;
     if matches!(proxied.rest, "/pods" | "/pods/") {
-        return Ok(document("application/json", usage::node_pods(handler, name).await?));
+        return Ok(json_document(usage::node_pods(handler, name).await?));
     }
     if rest.starts_with("/logs") {
         authorize_logs(handler, ctx, name)?;
@@ -65,15 +65,6 @@ pub(crate) async fn node_proxy(
 
     let unreachable = |error: String| Status::unavailable(format!("node {name} ({node}) cannot be reached: {error}"));
     let connection = handler.nodes.connect_kubelet_api(&node).await.map_err(|error| unreachable(error.to_string()))?;
-    let Some(connection) = connection else {
-        if proxied.rest != "/metrics" {
-            let message = format!("the version of node {name} serves only /metrics and /pods; upgrade it");
-            return Err(Status::new(501, "NotImplemented", message));
-        }
-        let metrics =
-            usage::scrape_metrics(&handler.nodes, &node).await.map_err(|error| unreachable(error.to_string()))?;
-        return Ok(document("text/plain; version=0.0.4; charset=utf-8", metrics.into_bytes()));
-    };
 
     let target = uri.query().map_or_else(|| rest.clone(), |query| format!("{rest}?{query}"));
     // None of the client's headers is forwarded: they may carry its credentials.
@@ -147,8 +138,8 @@ async fn send(
     Ok(sender.send_request(request).await?)
 }
 
-fn document(content_type: &'static str, body: Vec<u8>) -> HttpResponse {
+fn json_document(body: Vec<u8>) -> HttpResponse {
     let mut response = Response::new(buffered(Bytes::from(body)));
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response
 }

@@ -142,8 +142,13 @@ fn directory_is_provisioned_for_the_first_consumer_and_deleted_with_its_claim() 
 
     cluster.remove(&Key::new(&PODS, "x", "user"));
     cluster.settle(&[&PersistentVolumeController]);
-    assert_eq!((cluster.names(&CLAIMS).len(), cluster.names(&VOLUMES).len()), (0, 0));
-    assert_eq!(cluster.names(&NODES), ["n1"]);
+    assert!(cluster.names(&CLAIMS).is_empty());
+
+    let released = cluster.json(&volume_key(&name));
+    assert!(
+        released["metadata"]["annotations"][raftsman_api::volumes::DELETE_ORDER].is_string(),
+        "the node has its order"
+    );
 }
 
 #[test]

@@ -3,18 +3,17 @@
 use super::{claim, claim_key, phase, volume, volume_key};
 use crate::volumes::*;
 use raftsman_api::orphans::{OrphanedPod, Orphans, REMOVE_PODS_ANNOTATION, REPORT_ANNOTATION};
-use raftsman_api::volumes::{DELETE_ORDER, DELETES_ON_ORDER, LOCAL_PATH, PROVISIONED_BY, SCRUBBED_BY};
+use raftsman_api::volumes::{DELETE_ORDER, LOCAL_PATH, PROVISIONED_BY, SCRUBBED_BY};
 use raftsman_apimachinery::value::{At, set};
 use raftsman_reconciler::objects::NAMESPACES;
 use raftsman_reconciler::testing::Cluster;
 use raftsman_state::{Op, Txn};
 use serde_json::{Value, json};
 
-/// A local-path volume on an up-to-date node, whose claim is gone.
+/// A local-path volume whose claim is gone.
 fn released_directory() -> Cluster {
     let mut cluster = Cluster::default();
-    let metadata = json!({"name": "n1", "annotations": {DELETES_ON_ORDER: "true"}});
-    cluster.put(json!({"apiVersion": "v1", "kind": "Node", "metadata": metadata}));
+    cluster.put(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}}));
 
     let mut directory = volume("pv", "1Gi", "Delete");
     set(&mut directory, "spec.hostPath", Value::Null);
@@ -73,7 +72,7 @@ fn an_order_is_abandoned_with_its_node_and_by_a_restore() {
 
 #[test]
 fn a_volume_released_before_a_restore_is_not_recycled() {
-    // The second case is an order issued by an earlier version.
+    // The second case is a stored order without an epoch.
     for annotations in [json!({}), json!({SCRUBBED_BY: "n1"})] {
         let mut cluster = Cluster::default();
         let mut released = volume("pv", "1Gi", "Recycle");
