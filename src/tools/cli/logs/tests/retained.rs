@@ -23,7 +23,10 @@ fn response(lines: &[&str], rest: &[Value]) -> FakeResponse {
     });
     let lines = lines.iter().enumerate().map(|(offset, text)| {
         let time = "2026-01-01T00:00:00.000000000Z";
-        json!({"type": "line", "stream": "n1/k", "offset": offset, "time": time, "channel": "stdout", "text": text})
+        json!({
+            "type": "line", "stream": "n1/k", "offset": offset, "time": time, "channel": "stdout",
+            "level": "info", "text": text,
+        })
     });
     let frames = std::iter::once(stream).chain(lines).chain(rest.iter().cloned());
     FakeResponse::Json(200, frames.map(|frame| frame.to_string() + "\n").collect())
