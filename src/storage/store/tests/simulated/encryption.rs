@@ -3,8 +3,9 @@
 use super::{form_cluster, leader};
 use raftsman_state::{Body, Key, Meta, Op, Outcome, Resource, Txn};
 use raftsman_store::sim::{self, Client, Crash, DiskFaults, SimRng, World};
-use raftsman_store::{EncryptionConfig, MemoryKeyStore};
+use raftsman_store::{EncryptionConfig, KeyStore, MemoryKeyStore};
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -17,15 +18,35 @@ const PUBLIC_TEXT: &str = "everybody-may-read-this";
 
 type Keys = BTreeMap<u64, Arc<MemoryKeyStore>>;
 
+/// Keys that can be unavailable, in which case a member that has encrypted nothing starts without encryption.
+struct OptionalKeys {
+    keys: Arc<MemoryKeyStore>,
+    is_available: Arc<AtomicBool>,
+}
+
+impl KeyStore for OptionalKeys {
+    fn name(&self) -> String {
+        self.keys.name()
+    }
+
+    fn read(&self) -> io::Result<Option<String>> {
+        if self.is_available.load(Ordering::Relaxed) { self.keys.read() } else { Err(io::Error::other("unavailable")) }
+    }
+
+    fn write(&self, text: &str) -> io::Result<()> {
+        self.keys.write(text)
+    }
+}
+
 /// A member encrypts if `has_keys` is set when it starts.
 fn world(seed: u64, has_keys: Arc<AtomicBool>) -> (Arc<World>, Keys) {
     let keys: Keys = (1..=3).map(|id| (id, Arc::default())).collect();
     let member_keys = keys.clone();
     let world = World::new(seed, 3, move |config| {
         config.snapshot_every = 60;
-        config.encryption = has_keys
-            .load(Ordering::Relaxed)
-            .then(|| EncryptionConfig { keys: member_keys[&config.member].clone(), resources: vec!["secrets".into()] });
+
+        let keys = OptionalKeys { keys: member_keys[&config.member].clone(), is_available: has_keys.clone() };
+        config.encryption = Some(EncryptionConfig { keys: Arc::new(keys), resources: vec!["secrets".into()] });
     });
     (Arc::new(world), keys)
 }
