@@ -69,7 +69,12 @@ impl WindowMonitor {
             if found.is_within_window() {
                 store.confirm_cluster_level();
             }
-            self.report(found.problems().iter().map(ToString::to_string).collect());
+
+            if is_below_window {
+                self.report(found.problems().iter().map(ToString::to_string).collect());
+            } else {
+                self.report(found.excluded());
+            }
 
             tokio::time::sleep(SURVEY_INTERVAL).await;
         }

@@ -74,6 +74,19 @@ impl Survey {
         if too_old.is_empty() { held } else { too_old }
     }
 
+    /// What to do about the masters that a cluster within the window has left behind.
+    pub fn excluded(&self) -> Vec<String> {
+        let older = self.0.iter().filter(|(_, release)| *release != Release::Current);
+
+        older
+            .map(|(name, _)| {
+                format!(
+                    "master {name} is excluded, because the cluster was upgraded without it: install this release on it"
+                )
+            })
+            .collect()
+    }
+
     /// Whether this master may start.
     pub fn verdict(&self) -> Result<(), OutsideWindow> {
         match self.problems().into_iter().next() {
@@ -187,6 +200,12 @@ mod tests {
         let survey = found(&[RAISED, Release::TooOld]);
         assert_eq!(survey.verdict(), Ok(()));
         assert_eq!(survey.problems(), [OutsideWindow::HostTooOld { host: "master m3".into() }]);
+    }
+
+    #[test]
+    fn master_that_was_left_behind_needs_only_this_release() {
+        let excluded = found(&[Release::Current, Release::TooOld]).excluded();
+        assert!(matches!(&excluded[..], [only] if only.starts_with("master m3 is excluded")), "{excluded:?}");
     }
 
     #[test]

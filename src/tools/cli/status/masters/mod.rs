@@ -252,6 +252,8 @@ impl Masters {
         let name = &row.name;
         let highest = self.lines.iter().filter_map(|line| line.row.level).max().unwrap_or_default();
         match (row.level, self.level) {
+            // The level has risen without this master, and the others warn if it runs.
+            (Some(level), Some(cluster)) if u64::from(level) < cluster => String::new(),
             (Some(level), _) if level < highest => format!(
                 "{name}: the cluster stays at level {level} while this master's binary supports no higher level or is capped (`levelAtMost`, --level-at-most or RAFTSMAN_LEVEL_AT_MOST); others have {highest}\n"
             ),
@@ -455,6 +457,7 @@ mod tests {
         let mut masters = masters();
         let held = |masters: &Masters| masters.text().lines().filter(|line| line.contains("stays")).count();
 
+        masters.level = Some(1);
         masters.lines[0].row.level = Some(2);
         assert_eq!(held(&masters), 0);
 
@@ -465,6 +468,10 @@ mod tests {
             assert!(masters.text().contains(hold), "{hold}");
         }
 
+        masters.level = Some(2);
+        assert_eq!(held(&masters), 0, "the level has risen without it");
+
+        masters.level = Some(1);
         masters.lines[1].row.level = Some(2);
         assert_eq!(held(&masters), 0);
     }
