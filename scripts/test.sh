@@ -11,6 +11,8 @@
 #
 # Lanes that `all` does not include:
 #
+#   upgrade              from the previous release, or the binary in RAFTSMAN_PREVIOUS: host by host under load, and back
+#   formats              the directories and backups of each earlier release, and the way from 0.1 through 0.2.0
 #   s3                   backups to SeaweedFS, whose `weed` is on the PATH or in RAFTSMAN_WEED
 #   opensearch           log shipping to OpenSearch, from the conda environment in RAFTSMAN_OPENSEARCH
 #   ecosystem            Patroni, and Prometheus and Traefik from the conda environment in RAFTSMAN_ECOSYSTEM
@@ -32,6 +34,7 @@
 # RAFTSMAN names another binary for the clusters to run. See docs/testing.md.
 set -euo pipefail
 [ -z "${RAFTSMAN:-}" ] || RAFTSMAN=$(realpath -e "$(command -v "$RAFTSMAN" || echo "$RAFTSMAN")")
+[ -z "${RAFTSMAN_PREVIOUS:-}" ] || RAFTSMAN_PREVIOUS=$(realpath -e "$RAFTSMAN_PREVIOUS")
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$HOME/.cache/raftsman/target}
 
@@ -58,7 +61,7 @@ case $lane in
 '') stages=("${short_stages[@]}") ;;
 all) stages=("${short_stages[@]}" "${full_stages[@]}") ;;
 unit) stages=(tests short-simulation timing simulation lints packages) ;;
-smoke | pod-faults | operator | tenants | federation | s3 | opensearch | postgres | ecosystem) stages=("$lane") ;;
+smoke | upgrade | formats | pod-faults | operator | tenants | federation | s3 | opensearch | postgres | ecosystem) stages=("$lane") ;;
 explore) stages=(explore); applications=("$@"); set -- ;;
 networks) stages=(networks); networks=("$@"); set -- ;;
 deploy) stages=(deploy); deploy_steps=("$@"); set -- ;;
@@ -94,6 +97,8 @@ run_stage e2e scripts/isolate.sh scripts/test/e2e.sh
 await_stages
 
 run_stage chaos scripts/isolate.sh scripts/test/chaos.sh
+run_stage upgrade scripts/isolate.sh scripts/test/old_releases.sh upgrade
+run_stage formats scripts/isolate.sh scripts/test/old_releases.sh formats
 run_stage pod-faults scripts/isolate.sh scripts/test/pod_faults.sh
 run_stage tenants scripts/isolate.sh scripts/test/tenants.sh
 run_stage operator scripts/isolate.sh scripts/test/operator.sh "$@"

@@ -8,7 +8,7 @@
 # shellcheck source=../rocksdb.sh
 . scripts/rocksdb.sh
 
-kubectl_stages=(operator pod-faults e2e networks deploy chaos explore tenants federation s3 opensearch postgres ecosystem)
+kubectl_stages=(upgrade formats operator pod-faults e2e networks deploy chaos explore tenants federation s3 opensearch postgres ecosystem)
 
 require_third_party_programs() {
   if selected s3; then
@@ -84,7 +84,7 @@ install_tools() {
 
 build_images() {
   local names=()
-  if selected smoke "${kubectl_stages[@]}"; then names+=(mariadb tomcat-sample); fi
+  if selected smoke "${kubectl_stages[@]}" && ! selected upgrade formats; then names+=(mariadb tomcat-sample); fi
   if selected "${kubectl_stages[@]}"; then names+=(busybox pause python); fi
   if selected differential-pods; then names+=(busybox pause); fi
   if selected explore; then names+=(etcd postgres redis); fi
@@ -110,6 +110,20 @@ build_binaries() {
   echo "testing $("$RAFTSMAN" --version) at $RAFTSMAN"
 }
 
+build_old_binaries() {
+  local format binary
+  if selected upgrade && [ -z "${RAFTSMAN_PREVIOUS:-}" ]; then
+    RAFTSMAN_PREVIOUS=$(scripts/old_binary.sh)
+    export RAFTSMAN_PREVIOUS
+  fi
+
+  selected formats || return 0
+  for format in 1 2 3 4; do
+    binary=$(scripts/old_binary.sh --format $format)
+    export "RAFTSMAN_FORMAT_$format=$binary"
+  done
+}
+
 prepare() {
   export RAFTSMAN_IMAGES=${RAFTSMAN_IMAGES:-$HOME/.cache/raftsman/images}
   require_third_party_programs
@@ -119,6 +133,7 @@ prepare() {
 
   heading build
   build_images
+  build_old_binaries
   build_binaries
   if [[ -v running[images] ]]; then await_job images || fail "failed to build the images; see the output above"; fi
 }

@@ -2,7 +2,9 @@
 //! `--lane` selects one lane, and WORDS select the steps whose names contain any of them; by default all steps
 //! run, except those of `s3`, which need SeaweedFS's `weed` in `RAFTSMAN_WEED`, of `opensearch`, which need its conda
 //! environment in `RAFTSMAN_OPENSEARCH`, of `postgres`, which need its image, and of `ecosystem`, which need Patroni's
-//! image and a conda environment with Prometheus and Traefik in `RAFTSMAN_ECOSYSTEM`.
+//! image and a conda environment with Prometheus and Traefik in `RAFTSMAN_ECOSYSTEM`. The lanes `upgrade` and `formats`
+//! also run only on request. They need no running cluster, but old binaries: in `RAFTSMAN_PREVIOUS`, and in
+//! `RAFTSMAN_FORMAT_1` to `RAFTSMAN_FORMAT_4`.
 //! `RAFTSMAN` and `KUBECTL` override the binaries on the PATH.
 
 use raftsman_chaos_tests::cluster::Cluster;
@@ -24,11 +26,12 @@ fn main() -> ExitCode {
     let mut chosen = steps::all();
     let mut changes_cluster = true;
     let mut stops_at_failure = false;
+    let mut lane_flag = String::new();
     if filters.first().is_some_and(|filter| filter == "--lane") {
         let Some(lane) = filters.get(1).and_then(|name| Lane::from_name(name)) else {
             eprintln!(
                 "--lane must be one of smoke, life, deaths, clusters, restores, losses, fence, overload, federation, \
-                 s3, opensearch, postgres or ecosystem"
+                 upgrade, formats, s3, opensearch, postgres or ecosystem"
             );
             return ExitCode::from(2);
         };
@@ -37,6 +40,7 @@ fn main() -> ExitCode {
         changes_cluster = !lane.creates_own_clusters();
         // Each of its steps needs the sample, and repairing the cluster needs kubectl, which this lane does without.
         stops_at_failure = lane == Lane::Smoke;
+        lane_flag = format!(" --lane {}", filters[1]);
         filters.drain(..2);
     }
 
@@ -65,7 +69,7 @@ fn main() -> ExitCode {
                     break;
                 }
 
-                println!("        reproduce with: raftsman-e2e {} '{step}'", cluster.name);
+                println!("        reproduce with: raftsman-e2e {}{lane_flag} '{step}'", cluster.name);
                 if !changes_cluster {
                     continue;
                 }

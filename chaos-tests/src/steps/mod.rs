@@ -86,7 +86,6 @@ mod scheduler_profiles;
 mod scheduling;
 mod seaweedfs;
 mod service_accounts;
-mod service_manager;
 mod smoke;
 mod stateful_set;
 mod static_pod;
@@ -132,6 +131,10 @@ pub enum Lane {
     Overload,
     /// Several clusters, which each step creates for itself.
     Federation,
+    /// Upgrades from the previous release, whose binary is built only on request, so it is not part of [`all`].
+    Upgrade,
+    /// The data of each stored format. It needs a binary of each, so it is not part of [`all`].
+    Formats,
     /// Backups to a real object store. It needs SeaweedFS, so it is not part of [`all`].
     S3,
     /// Log shipping to a real OpenSearch. It must be installed, so this is not part of [`all`].
@@ -155,6 +158,8 @@ impl Lane {
             "fence" => Some(Self::Fencing),
             "overload" => Some(Self::Overload),
             "federation" => Some(Self::Federation),
+            "upgrade" => Some(Self::Upgrade),
+            "formats" => Some(Self::Formats),
             "s3" => Some(Self::S3),
             "opensearch" => Some(Self::OpenSearch),
             "postgres" => Some(Self::Postgres),
@@ -165,7 +170,7 @@ impl Lane {
 
     /// Whether the steps leave the given cluster unchanged, so that another lane can use it meanwhile.
     pub fn creates_own_clusters(self) -> bool {
-        matches!(self, Self::Clusters | Self::Federation)
+        matches!(self, Self::Clusters | Self::Federation | Self::Upgrade | Self::Formats)
     }
 
     /// The lane's steps with their names.
@@ -180,6 +185,8 @@ impl Lane {
             Self::Fencing => fencing(),
             Self::Overload => vec![("fencing: an overloaded node is not declared dead", fencing::overloaded)],
             Self::Federation => federation(),
+            Self::Upgrade => upgrade::from_previous_release(),
+            Self::Formats => upgrade::from_stored_formats(),
             Self::S3 => vec![("backup: all masters are restored from SeaweedFS", s3_backup::restore_from_seaweedfs)],
             Self::OpenSearch => {
                 vec![("log shipping: OpenSearch gets a lost node's lines", log_shipping::to_opensearch)]
@@ -267,7 +274,7 @@ fn deaths() -> Vec<(&'static str, Step)> {
         ("history: lists and watches resume on another master", history::survives_restart),
         ("failover: masters are killed", failover::masters),
         ("dashboard: stays usable while the leader dies", dashboard::user_session),
-        ("upgrade: a new binary on every host, and no request fails", upgrade::all_hosts),
+        ("upgrade: the procedure only, with the same binary on both sides", upgrade::with_same_binary),
         ("local: status, kubeconfig, and up restarts hosts that are down", local::lifecycle),
         ("local: an unsuitable machine gets a one-line error", local::preflight_errors),
     ]

@@ -1,15 +1,17 @@
 //! Emulates systemd with `Restart=always` for masters: each runs the installed binary and is restarted whenever it
 //! exits.
 
+use super::release::Release;
 use crate::cluster::Cluster;
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use std::fs::OpenOptions;
-use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
+use tempfile::TempDir;
 
 /// Matches the systemd unit.
 const RESTART_DELAY: Duration = Duration::from_millis(200);
@@ -19,6 +21,8 @@ pub struct Service {
     spec: LaunchSpec,
     stop: Arc<AtomicBool>,
     restart_thread: Option<JoinHandle<()>>,
+    /// Holds the installed binary and its environment file.
+    _installation: TempDir,
 }
 
 /// How to launch the service's process.
@@ -35,10 +39,17 @@ impl LaunchSpec {
     /// EnvironmentFile.
     fn command(&self) -> Command {
         let mut command = Command::new("nsenter");
-        let script = r#"[ ! -e "$0.env" ] || . "$0.env"; SYSTEMD_EXEC_PID=$$ exec "$0" serve --config "$1""#;
+        let script = r#". "$0.env"; SYSTEMD_EXEC_PID=$$ exec "$0" serve --config "$1""#;
         command.arg(format!("--net={}", self.namespace.display())).args(["sh", "-ac", script]);
         command.arg(&self.binary).arg(&self.config).stdin(Stdio::null());
         command
+    }
+
+    fn install(&self, release: &Release) -> std::io::Result<()> {
+        let staged = self.binary.with_extension("new");
+        std::os::unix::fs::symlink(release.binary(), &staged)?;
+        std::fs::write(self.binary.with_extension("env"), release.environment())?;
+        std::fs::rename(staged, &self.binary)
     }
 
     fn command_with_log(&self) -> std::io::Result<Command> {
@@ -51,10 +62,13 @@ impl LaunchSpec {
 
 impl Service {
     /// Starts the host's process and keeps it running. The host's previous process must have exited.
-    pub fn start(c: &Cluster, host: &str, binary: &Path) -> Self {
+    pub fn start(c: &Cluster, host: &str, release: &Release) -> Result<Self> {
+        let installation = tempfile::tempdir()?;
+        let binary = installation.path().join("raftsman");
         let dir = c.dir().join(host);
         let namespace = PathBuf::from(format!("/run/netns/{}-{host}", c.name));
-        let spec = LaunchSpec { namespace, binary: binary.to_owned(), config: dir.join("config.yaml"), dir };
+        let spec = LaunchSpec { namespace, binary, config: dir.join("config.yaml"), dir };
+        spec.install(release)?;
 
         let stop = Arc::<AtomicBool>::default();
         let thread_spec = spec.clone();
@@ -70,7 +84,12 @@ impl Service {
             }
         });
 
-        Self { spec, stop, restart_thread: Some(restart_thread) }
+        Ok(Self { spec, stop, restart_thread: Some(restart_thread), _installation: installation })
+    }
+
+    /// Replaces the installed binary atomically, as install.sh does. The running process is not affected.
+    pub fn install(&self, release: &Release) -> Result<()> {
+        Ok(self.spec.install(release)?)
     }
 
     /// Like `systemctl stop`. Fails if there is no pid file.
@@ -84,17 +103,6 @@ impl Service {
             std::thread::sleep(RESTART_DELAY);
         }
         Ok(())
-    }
-
-    /// Runs the stopped service once with extra environment variables. Fails unless it exits within a minute.
-    pub fn run_once(&self, env: &[(&str, &str)]) -> Result<Output> {
-        ensure!(self.restart_thread.is_none(), "the service is still running");
-        let mut command = Command::new("timeout");
-        let inner = self.spec.command();
-        command.args(["--kill-after=1", "60"]).arg(inner.get_program()).args(inner.get_args());
-        let output = command.envs(env.iter().copied()).stdin(Stdio::null()).output()?;
-        ensure!(output.status.code() != Some(124), "the process did not exit in time");
-        Ok(output)
     }
 }
 
