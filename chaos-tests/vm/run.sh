@@ -9,9 +9,8 @@
 # shellcheck source=lib/all.sh
 . "$(dirname "${BASH_SOURCE[0]}")/lib/all.sh"
 
-all_steps=(install deploy pods app_armor service network firewall reboot power-cut clock removal rpm archive docker-firewall selinux nfs sample container)
-# These need RAFTSMAN_PREVIOUS.
-upgrade_steps=(previous-release upgrade quorum)
+all_steps=(install deploy pods app_armor service network firewall reboot power-cut clock removal rpm archive docker-firewall selinux nfs sample container
+  previous-release upgrade quorum)
 
 # package_binary NAME BINARY: writes NAME.deb, NAME.rpm, NAME.tar.gz and NAME-install.sh.
 package_binary() {
@@ -45,6 +44,7 @@ create() {
     [ -f "$images/$image.tar" ] || "$repo/scripts/images.sh" "$images" "$image"
   done
   [ -n "${RAFTSMAN:-}" ] || RAFTSMAN=$("$repo/scripts/build.sh" --optimized)
+  [ -n "${RAFTSMAN_PREVIOUS:-}" ] || RAFTSMAN_PREVIOUS=$("$repo/scripts/old_binary.sh")
   "$repo/scripts/sshd.sh" "$sshd_tools"
   unpack_tools
   build_rootfs
@@ -55,7 +55,7 @@ create() {
   run_step boot &
   add_package current "$RAFTSMAN"
   ln -s current/usr/bin/raftsman "$raftsman"
-  [ -z "${RAFTSMAN_PREVIOUS:-}" ] || add_package previous "$RAFTSMAN_PREVIOUS"
+  add_package previous "$RAFTSMAN_PREVIOUS"
   wait $!
   figure "binary: $("$raftsman" --version)"
 }
@@ -100,12 +100,9 @@ run_step() {
 
 run() {
   local steps=("$@") step file
-  if [ $# = 0 ]; then
-    steps=("${all_steps[@]}")
-    [ -z "${RAFTSMAN_PREVIOUS:-}" ] || steps+=("${upgrade_steps[@]}")
-  fi
+  [ $# != 0 ] || steps=("${all_steps[@]}")
   for step in "${steps[@]}"; do
-    [ -f "$suite/steps/$step.sh" ] || fail "unknown step $step; the steps are: ${all_steps[*]} ${upgrade_steps[*]}"
+    [ -f "$suite/steps/$step.sh" ] || fail "unknown step $step; the steps are: ${all_steps[*]}"
   done
   for file in ${RAFTSMAN:+"$RAFTSMAN"} ${RAFTSMAN_PREVIOUS:+"$RAFTSMAN_PREVIOUS"}; do
     [ -f "$file" ] || fail "$file does not exist: RAFTSMAN and RAFTSMAN_PREVIOUS must name a binary or a .deb"
@@ -127,7 +124,6 @@ run() {
   done
   printf '\n== passed (%s s)\n' "$SECONDS"
   [ $# != 0 ] || cat "$state/figures"
-  [ $# != 0 ] || [ -n "${RAFTSMAN_PREVIOUS:-}" ] || echo "Skipped ${upgrade_steps[*]}: RAFTSMAN_PREVIOUS is not set."
 }
 
 [ "$(id -u)" = 0 ] || fail "must run as root: the tests create a network namespace and a root file system"

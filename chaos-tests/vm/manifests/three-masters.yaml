@@ -1,5 +1,5 @@
-# The previous release reads this file too, so `ssh` is appended before the upgrade.
 cluster: three
+ssh: { user: admin, configFile: ssh_config }
 hosts:
 - { name: m1, address: 192.0.2.11, roles: [master, node] }
 - { name: m2, address: 192.0.2.12, roles: [master, node] }

@@ -3,7 +3,6 @@
 # shellcheck source=../lib/all.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../lib/all.sh"
 
-[ -d previous ] || fail "this step needs a VM that was created with RAFTSMAN_PREVIOUS"
 previous=$state/previous/usr/bin/raftsman
 
 # copy_keys HOST ADDRESS

@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
 # Under constant requests, the VM gets the new package, and `raftsman deploy` upgrades and restarts the three hosts.
+# This covers the package and systemd; `scripts/test.sh upgrade` checks the mixed states and the rollback.
 # shellcheck source=../lib/all.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../lib/all.sh"
 
 pids=$(container_pids)
 ids=$(container_ids)
-grep -q '^ssh:' cluster.yaml || echo 'ssh: { user: admin, configFile: ssh_config }' >>cluster.yaml
 request_timeout=30
 start_load node-port request "$(gateway_node_port)"
 start_load load-balancer request
