@@ -1,6 +1,6 @@
 //! Pod strategy tests.
 
-use super::{NOW, assert_rejected, create, update, yaml};
+use super::{NOW, assert_rejected, create, strategy, update, yaml};
 use crate::kind::{DeletionGrace, Subresource};
 use crate::registry;
 use serde_json::json;
@@ -513,7 +513,14 @@ fn negative_grace_period_counts_as_one_second_in_an_update() {
 fn update_status(old: &serde_json::Value, status: serde_json::Value) -> Result<serde_json::Value, Vec<String>> {
     let mut new = old.clone();
     new["status"] = status;
-    update(&new, old, Some(Subresource::Status)).map_err(|causes| causes.into_iter().map(|cause| cause.field).collect())
+
+    let subresource = Some(Subresource::Status);
+    let updated = update(&new, old, subresource).and_then(|updated| {
+        let causes = strategy(old).validate_client_update(&updated, old, subresource);
+        if causes.is_empty() { Ok(updated) } else { Err(causes) }
+    });
+
+    updated.map_err(|causes| causes.into_iter().map(|cause| cause.field).collect())
 }
 
 #[test]
