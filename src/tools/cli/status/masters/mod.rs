@@ -457,10 +457,10 @@ mod tests {
         let mut masters = masters();
         let held = |masters: &Masters| masters.text().lines().filter(|line| line.contains("stays")).count();
 
-        masters.level = Some(1);
         masters.lines[0].row.level = Some(2);
         assert_eq!(held(&masters), 0);
 
+        masters.level = Some(1);
         masters.lines[1].row.level = Some(1);
         assert!(masters.text().contains("m2: the cluster stays at level 1 while") && held(&masters) == 1);
         // The binary may support a higher level, so the notice names every way to cap it.
