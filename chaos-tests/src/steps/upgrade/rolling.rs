@@ -321,6 +321,7 @@ impl<'a> UpgradeTest<'a> {
     /// Ends the load, and takes the old release's pods and volumes through the rest of their lives.
     fn finish(mut self) -> Result<()> {
         self.kill_container("db-0").context("a pod from before the upgrade")?;
+        self.application.ensure_new_pods_work()?;
         self.counter.ensure_uninterrupted(self.c)?;
         self.load.finish(self.c)?;
 
@@ -354,7 +355,10 @@ impl<'a> UpgradeTest<'a> {
             self.application.ensure_data_kept(master)?;
         }
 
-        self.application.ensure_new_pods_work()?;
+        // This is the slowest check, and with one binary it would be the same in each state.
+        if self.old.binary() != self.new.binary() {
+            self.application.ensure_new_pods_work()?;
+        }
         self.application.ensure_objects_kept()?;
         self.load.ensure_service_answered(c)?;
 
