@@ -45,7 +45,7 @@ impl SourceTree {
             fs::set_permissions(scripts.join(name), Permissions::from_mode(0o755))?;
         }
 
-        for (build, profile) in [(TRIAL, "debug"), (OPTIMIZED, "release")] {
+        for (build, profile) in [(TRIAL, "trial"), (OPTIMIZED, "release")] {
             let copy = dir.path().join(build);
             copy_with_version(binary, &copy, build)?;
 
