@@ -6,7 +6,6 @@ use raftsman_api::volumes::{
     BETA_CLASS_ANNOTATION, CLAIM_PROTECTION, DEFAULT_CLASS_ANNOTATION, LOCAL_PATH, SELECTED_NODE, VOLUME_PROTECTION,
 };
 use raftsman_apimachinery::value::{At, set};
-use raftsman_reconciler::objects::NODES;
 use raftsman_reconciler::testing::Cluster;
 use serde_json::{Value, json};
 
