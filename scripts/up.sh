@@ -35,7 +35,7 @@ step() { printf '== step %d of 4: %s (at %d:%02d)\n' $((++steps_started)) "$1" $
 # The flags first: nobody is to wait for a build to learn of a slip of the pen.
 name=local dir=
 build=
-upgrade=false ignore_findings=false
+upgrade=false
 given=("$@")
 while [ $# -gt 0 ]; do
   flag=${1%%=*}
@@ -85,16 +85,10 @@ for argument in "$@"; do
     build=${argument#--}
     ;;
   --upgrade) upgrade=true ;;
-  --ignore-findings) ignore_findings=true ;;
   *) up_flags+=("$argument") ;;
   esac
 done
-if $upgrade || [ "$build" = optimized ]; then
-  up_flags+=(--upgrade)
-  if $ignore_findings; then up_flags+=(--ignore-findings); fi
-elif $ignore_findings; then
-  fail "--ignore-findings needs --upgrade"
-fi
+if $upgrade || [ "$build" = optimized ]; then up_flags+=(--upgrade); fi
 
 # Without a flag, an optimized binary is kept. That includes a package's, which a trial build would hide.
 bin_dir=${RAFTSMAN_BIN_DIR:-/usr/local/bin}

@@ -95,7 +95,9 @@ async fn deploy(options: &DeployOptions, session: &mut Session<'_>) -> anyhow::R
         // Once a run: stopping at a later plan would leave the cluster half upgraded, with the same findings.
         if let Some(check) = plan.upgrade_check.as_ref().filter(|_| !is_checked) {
             check_upgrade(options.gate, check, session).await.context(outcome)?;
-            is_checked = true;
+
+            // A later plan may have a quorum, and must then still refuse a cluster outside the window.
+            is_checked = !matches!(check, UpgradeCheck::Impossible(_));
         }
 
         if options.dry_run {

@@ -61,7 +61,7 @@ pub(super) async fn nodes(cluster: &Cluster, requested: &[String]) -> anyhow::Re
 
 fn reachability(node: &KubeNode) -> Reachability {
     let annotation = node.metadata.annotations.as_ref().and_then(|all| all.get(REACHABILITY_ANNOTATION));
-    annotation.map_or_else(Reachability::host_gw_only, |annotation| Reachability::from(annotation.as_str()))
+    annotation.map_or_else(Reachability::default, |annotation| Reachability::from(annotation.as_str()))
 }
 
 fn problem(node: &KubeNode) -> Option<String> {

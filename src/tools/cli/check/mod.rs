@@ -10,7 +10,7 @@ mod tenants;
 mod upgrade;
 mod vip;
 
-pub use upgrade::UpgradeGate;
+pub use upgrade::{UpgradeGate, hosts_too_old};
 
 use anyhow::ensure;
 use clap::Args;

@@ -3,7 +3,8 @@
 use super::{Facts, Observed, Planner};
 use crate::observe::{ClusterView, HostFacts, Service};
 use crate::problem::Problem;
-use raftsman_api::release::{OLDEST_LEVEL, OLDEST_RELEASE, OutsideWindow, is_before, is_too_old};
+use raftsman_api::release::{OLDEST_LEVEL, OLDEST_RELEASE, is_before, is_too_old};
+use raftsman_cli::check::hosts_too_old;
 use raftsman_config::{HostEntry, Role};
 use raftsman_util::version::RELEASE;
 
@@ -27,21 +28,23 @@ pub(super) fn check_window(cluster: &str, facts: &Facts) -> Option<Problem> {
         return None;
     }
 
-    let cause = OutsideWindow::HostTooOld { host: names.join(", ") };
     let remedy = format!(
         "Use `raftsman deploy` of {OLDEST_RELEASE} for the first way. For the second, run `systemctl disable raftsman` and \
          reboot on every host, then run this command again."
     );
-    Some(Problem::new(cluster, cause.to_string(), remedy))
+    Some(Problem::new(cluster, hosts_too_old(&names).to_string(), remedy))
 }
 
 /// `None` for a new cluster, a rollback, and any change within one release.
 pub(super) fn needed_check(observed: &Observed) -> Option<UpgradeCheck> {
     let target = observed.binaries.values().map(|binary| binary.version.as_str()).next()?;
-    let mut outdated = observed.facts.values().filter_map(current_version).filter(|version| is_before(version, target));
-    let first = outdated.next()?;
+    let is_outdated = |host: &&HostFacts| current_version(host).is_some_and(|version| is_before(version, target));
+    let outdated: Vec<&HostFacts> = observed.facts.values().filter(is_outdated).collect();
+    if outdated.is_empty() {
+        return None;
+    }
 
-    // The way from a stopped cluster to the previous release is not this release's to check.
+    // The rules describe only what this release changes.
     if is_before(target, RELEASE) {
         return None;
     }
@@ -51,12 +54,14 @@ pub(super) fn needed_check(observed: &Observed) -> Option<UpgradeCheck> {
         ));
     }
 
+    let is_outside_window = outdated.iter().any(|host| current_version(host).is_some_and(is_too_old));
+
     Some(match observed.view {
         Some(_) => {
             let stopped = observed.facts.iter().filter(|(_, host)| is_stopped(host));
             UpgradeCheck::Run { stopped_hosts: stopped.map(|(name, _)| name.clone()).collect() }
         }
-        None if is_too_old(first) || outdated.any(is_too_old) => UpgradeCheck::AfterFullStop,
+        None if is_outside_window && outdated.iter().copied().all(is_stopped) => UpgradeCheck::AfterFullStop,
         None => {
             UpgradeCheck::Impossible("the API is unavailable until the masters are started with their current binary")
         }

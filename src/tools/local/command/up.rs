@@ -22,7 +22,6 @@ use std::time::Duration;
 
 /// Size, location and contents of the cluster.
 #[derive(Debug, Args)]
-#[command(mut_arg("ignore_findings", |flag| flag.requires("upgrade")))]
 pub struct UpOptions {
     #[command(flatten)]
     pub(crate) cluster_flags: ClusterFlags,
@@ -115,9 +114,11 @@ async fn start_all(options: &UpOptions) -> anyhow::Result<ExitCode> {
     let location = options.cluster_flags.location_or_default()?;
     let members = federation::member_locations(&location, options.federation.unwrap_or(1))?;
 
+    let scope = if options.upgrade { upgrade_check::Scope::AllHosts } else { upgrade_check::Scope::DownHosts };
+
     // All clusters first, so that a member's finding does not leave a federation half upgraded.
     for location in std::iter::once(&location).chain(&members) {
-        let checked = upgrade_check::run(location, options.upgrade.then_some(options.gate)).await;
+        let checked = upgrade_check::run(location, scope, options.gate).await;
         checked.with_context(|| format!("cluster {:?} was not changed", location.name))?;
     }
 
@@ -513,14 +514,6 @@ mod tests {
         assert_eq!(parse(&["up", "--gateway", "--no-sample"]), Some(Some(GatewayClasses::Default)));
         assert_eq!(parse(&["up", "--gateway=nginx"]), Some(Some(GatewayClasses::Nginx)));
         assert_eq!(parse(&["up", "--gateway=traefik"]), None);
-    }
-
-    #[test]
-    fn findings_are_ignored_only_in_an_upgrade() {
-        let is_valid = |flags: &[&str]| <Cli as clap::Parser>::try_parse_from(flags).is_ok();
-
-        assert!(is_valid(&["up", "--upgrade", "--ignore-findings"]));
-        assert!(!is_valid(&["up", "--ignore-findings"]));
     }
 
     #[test]

@@ -17,7 +17,9 @@ parts:
   metadata: { name: n1, labels: { topology.kubernetes.io/zone: z1 } }
   status:
     nodeInfo: *previous
-    conditions: [{ type: PeersUnreachable, lastTransitionTime: "2026-06-01T00:00:00Z" }]
+    conditions:
+    - { type: NetworkUnavailable, lastHeartbeatTime: "2026-06-01T00:00:00Z" }
+    - { type: PeersUnreachable, lastTransitionTime: "2026-06-01T00:00:02Z" }
 - &system
   kind: Namespace
   metadata:
@@ -116,10 +118,22 @@ cases:
       initContainers: [{ name: named, image: i }]
       containers:
       - { name: numbered, securityContext: { runAsUser: 1 }, workingDir: /work }
+      - { name: gateway, image: "raftsman.local/raftsman:node" }
       - { name: exempt, securityContext: { runAsNonRoot: false }, workingDir: /data/, volumeMounts: [{ mountPath: /data }] }
   report:
   - "unknown  Pod a/p: container named has runAsNonRoot"
   - "unknown  Pod a/p: container numbered cannot write to its workingDir"
+
+- name: a workingDir in an emptyDir cannot exist yet
+  objects:
+  - kind: Pod
+    metadata: { namespace: a, name: p }
+    spec:
+      volumes: [{ name: v, emptyDir: {} }]
+      containers:
+      - { name: c, securityContext: { runAsUser: 1 }, workingDir: /v/a, volumeMounts: &scratch [{ name: v, mountPath: /v }] }
+      - { name: root, securityContext: { runAsUser: 0 }, workingDir: /v/b, volumeMounts: *scratch }
+  report: ["FINDING  Pod a/p: container c cannot write to its workingDir /v/a"]
 
 - name: variables in subPathExpr
   objects:
@@ -143,6 +157,19 @@ cases:
   - "FINDING  Pod a/p: container c does not start or restart because $(UNSET)"
   - "FINDING  Pod a/p: container c does not start or restart because $(TIER)"
   - "unknown  Pod a/p: container c does not start or restart if $(SECRET)"
+
+- name: an indexed Job's controller sets the index
+  objects:
+  - kind: Job
+    metadata: { namespace: a, name: x, uid: j }
+    spec:
+      completionMode: Indexed
+      template:
+        spec:
+          restartPolicy: Never
+          volumes: [{ name: v }]
+          containers: [{ <<: *container, volumeMounts: [{ name: v, mountPath: /v, subPathExpr: $(JOB_COMPLETION_INDEX) }] }]
+  report: []
 
 - name: raw block volumes
   objects:
@@ -260,12 +287,14 @@ cases:
 
 - name: the gateway
   objects:
+  - { kind: ClusterRoleBinding, metadata: { name: raftsman-gateway }, subjects: [{ namespace: raftsman-gateway }] }
   - kind: ConfigMap
     metadata: { namespace: raftsman-gateway, name: gateway-hosts }
-    data:
+    data: &record
       hosts.json: >
         {"conflicts": ["a.com belongs to a; Ingress b/x is still served", "a.com belongs to a; Ingress c/x is refused"],
          "addresses": {"": {"a.com": {"owner": "a", "legacy": ["b", "d"]}}}}
+  - { kind: ConfigMap, metadata: { namespace: tenant, name: gateway-hosts }, data: *record }
   - { kind: Ingress, metadata: { namespace: c, name: y, annotations: &auth { nginx.ingress.kubernetes.io/auth-url: "https://a.com:443/auth?to=$host" } } }
   - { kind: Ingress, metadata: { namespace: a, name: y, annotations: *auth } }
   - kind: ClusterRole

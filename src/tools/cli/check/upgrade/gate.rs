@@ -11,7 +11,7 @@ use raftsman_client::output::format_error;
 /// Stops an upgrade at a finding, unless the flag is given. No flag admits a cluster outside the upgrade window.
 #[derive(Debug, Clone, Copy, Default, Args)]
 pub struct UpgradeGate {
-    /// Upgrade even if `raftsman check --upgrade` has findings, or cannot read the cluster
+    /// Upgrade even if `raftsman check --upgrade` has findings
     #[arg(long)]
     ignore_findings: bool,
 }
@@ -30,7 +30,8 @@ impl UpgradeGate {
     }
 
     /// Like [`Self::check`], for a command that restarts only the masters and cannot see which binary they will start.
-    /// Once they all run this release, their restart is no upgrade to it.
+    /// Once they all run this release, their restart is no upgrade to it. Only the API shows the window here, so no flag
+    /// excuses a failure to read the hosts.
     pub(crate) async fn check_master_restart(self, cluster: &Cluster) -> anyhow::Result<()> {
         let hosts = gather::hosts(cluster).await?;
         if hosts.has_earlier_master() {

@@ -27,7 +27,7 @@ impl Hosts {
         names.sort_unstable();
         names.dedup();
         if !names.is_empty() {
-            return Err(OutsideWindow::HostTooOld { host: names.join(", ") });
+            return Err(hosts_too_old(&names));
         }
 
         // Masters of this release have a lower level only for a while, after they have opened old data.
@@ -59,6 +59,13 @@ impl Hosts {
     fn earlier_masters(&self) -> impl Iterator<Item = &MemberRow> {
         self.masters.iter().filter(|master| master.version.as_deref().is_some_and(|it| is_before(it, RELEASE)))
     }
+}
+
+/// The refusal of a cluster in which these hosts run a release outside the window.
+pub fn hosts_too_old(names: &[&str]) -> OutsideWindow {
+    let prefix = if names.len() > 1 { "each of " } else { "" };
+
+    OutsideWindow::HostTooOld { host: format!("{prefix}{}", names.join(", ")) }
 }
 
 pub(super) fn runs_earlier_release(node: &Value) -> bool {

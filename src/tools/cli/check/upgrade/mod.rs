@@ -16,6 +16,7 @@ mod tests;
 mod workload;
 
 pub use gate::UpgradeGate;
+pub use hosts::hosts_too_old;
 
 use hosts::Hosts;
 use raftsman_client::connect::Cluster;

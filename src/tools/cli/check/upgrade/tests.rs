@@ -90,7 +90,7 @@ fn window_admits_only_running_hosts_of_the_previous_release_at_its_level() {
     let too_old = |host: &str| Err(OutsideWindow::HostTooOld { host: host.to_owned() });
 
     assert_eq!(check(4, PREVIOUS, node(PREVIOUS, "True")), Ok(()));
-    assert_eq!(check(3, "0.1.0", node("0.1.0", "True")), too_old("m1, n1"));
+    assert_eq!(check(3, "0.1.0", node("0.1.0", "True")), too_old("each of m1, n1"));
     assert_eq!(check(4, PREVIOUS, node("0.1.0", "False")), too_old("n1"));
     assert_eq!(
         check(3, PREVIOUS, node(PREVIOUS, "True")),

@@ -51,22 +51,24 @@ fn upgrade_that_cannot_be_checked_is_no_all_clear() {
     fixture.observed.view = None;
     assert!(matches!(check(&fixture), Some(UpgradeCheck::Impossible(_))));
 
+    // One stopped host from before the window is no full stop.
+    fixture.facts("m1").installed = Some(InstalledBinary { version: TOO_OLD.to_owned(), ..Default::default() });
+    assert!(matches!(check(&fixture), Some(UpgradeCheck::Impossible(_))));
+
     assert!(matches!(check(&changing(CURRENT, "raftsman 99.0.0")), Some(UpgradeCheck::Impossible(_))));
 }
 
 #[test]
 fn cluster_outside_the_window_upgrades_only_once_all_hosts_and_pods_have_stopped() {
-    let refusal = |hosts: &str| {
-        [format!("prod: {}", raftsman_api::release::OutsideWindow::HostTooOld { host: hosts.to_owned() })]
-    };
+    let refusal = |hosts: &[&str]| [format!("prod: {}", raftsman_cli::check::hosts_too_old(hosts))];
     let mut fixture = changing(TOO_OLD, CURRENT);
-    assert_eq!(fixture.problems(), refusal("m1, n1"));
+    assert_eq!(fixture.problems(), refusal(&["m1", "n1"]));
 
     stop(&mut fixture, "m1");
     stop(&mut fixture, "n1");
     let view = fixture.observed.view.take();
     fixture.facts("n1").has_running_pods = true;
-    assert_eq!(fixture.problems(), refusal("n1"));
+    assert_eq!(fixture.problems(), refusal(&["n1"]));
 
     fixture.facts("n1").has_running_pods = false;
     assert_eq!(check(&fixture), Some(UpgradeCheck::AfterFullStop));

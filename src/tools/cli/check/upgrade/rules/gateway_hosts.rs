@@ -11,9 +11,11 @@ use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-pub(super) const RULE: Rule = Rule { reads: &[&[RECORDS, INGRESSES]], judge };
+pub(super) const RULE: Rule = Rule { reads: &[&[RECORDS, BINDING, INGRESSES]], judge };
 
 const RECORDS: Source = Source::new("v1", "ConfigMap", "configmaps").named("gateway-hosts");
+const BINDING: Source =
+    Source::new("rbac.authorization.k8s.io/v1", "ClusterRoleBinding", "clusterrolebindings").named("raftsman-gateway");
 const INGRESSES: Source = Source::new("networking.k8s.io/v1", "Ingress", "ingresses");
 const AUTH_URL: &str = "nginx.ingress.kubernetes.io/auth-url";
 
@@ -41,7 +43,11 @@ struct Ownership {
 fn judge(snapshot: &Snapshot) -> Vec<Entry> {
     let mut entries = Vec::new();
 
-    for config_map in snapshot.list(RECORDS) {
+    // A tenant can create a ConfigMap of that name, but no ClusterRoleBinding.
+    let accounts = snapshot.list(BINDING).iter().flat_map(|binding| binding.list("subjects"));
+    let namespaces: Vec<&str> = accounts.map(|account| account.text("namespace")).collect();
+
+    for config_map in snapshot.list(RECORDS).iter().filter(|it| namespaces.contains(&meta::namespace(it))) {
         // The gateway too takes a damaged record for an empty one.
         let text = config_map.at("data")["hosts.json"].as_str().unwrap_or_default();
         let record: Record = serde_json::from_str(text).unwrap_or_default();

@@ -5,6 +5,7 @@ use crate::check::upgrade::report::{Entry, Problem};
 use crate::check::upgrade::snapshot::Snapshot;
 use crate::check::upgrade::workload::{WORKLOADS, judge_containers};
 use raftsman_apimachinery::value::At;
+use raftsman_runtime::SELF_IMAGE;
 
 pub(super) const RULE: Rule = Rule { reads: &[WORKLOADS], judge };
 
@@ -17,7 +18,12 @@ fn judge(snapshot: &Snapshot) -> Vec<Entry> {
             return Vec::new();
         }
 
+        // The image of the gateway, which each node makes from its binary, has a numeric user.
         let image = container.text("image");
+        if image == SELF_IMAGE {
+            return Vec::new();
+        }
+
         let text = format!("has runAsNonRoot, and does not start or restart if the user of image {image} is a name");
         vec![Problem::unknown(text, REMEDY)]
     })

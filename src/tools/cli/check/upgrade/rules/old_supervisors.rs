@@ -22,8 +22,7 @@ const SYSTEM_NAMESPACE: Source = Source::new("v1", "Namespace", "namespaces").na
 /// A new cluster creates its namespaces and default roles within this time.
 const BOOTSTRAP_DURATION: SignedDuration = SignedDuration::from_secs(30);
 
-const REMEDY: &str = "Recreate the pod, or drain or reboot its node. To be certain first, run this on the node: \
-    for pid in $(pgrep -f '^raftsman pod-supervisor'); do /proc/$pid/exe --version; done";
+const REMEDY: &str = "Recreate the pod, or drain or reboot its node.";
 
 fn judge(snapshot: &Snapshot) -> Vec<Entry> {
     if is_founded_by_0_2_or_later(snapshot) {
@@ -71,9 +70,14 @@ fn is_founded_by_0_2_or_later(snapshot: &Snapshot) -> bool {
     is_new_role && created.is_some_and(|(role, cluster)| role.duration_since(cluster) <= BOOTSTRAP_DURATION)
 }
 
-/// A time at which the node's agent was 0.2.0: that release added the condition, and sets it at each start.
+/// The earliest known time at which the node's agent was 0.2.0, which added the condition `PeersUnreachable`.
 fn ran_0_2_at(node: &Value) -> Option<Timestamp> {
-    time_at(meta::condition(node, "PeersUnreachable")?, "lastTransitionTime")
+    let peers_changed = time_at(meta::condition(node, "PeersUnreachable")?, "lastTransitionTime");
+
+    // That condition is set only after the first pods have started, and moves with each flap. This time is the agent's start.
+    let started = meta::condition(node, "NetworkUnavailable").and_then(|network| time_at(network, "lastHeartbeatTime"));
+
+    peers_changed.into_iter().chain(started).min()
 }
 
 fn time_at(value: &Value, path: &str) -> Option<Timestamp> {

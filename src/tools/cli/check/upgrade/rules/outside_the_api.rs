@@ -7,7 +7,7 @@ use crate::check::upgrade::snapshot::Snapshot;
 pub(super) const RULE: Rule = Rule { reads: &[], judge };
 
 /// The subject, what changes for it, and the remedy.
-const CHANGES: [(&str, &str, &str); 6] = [
+const CHANGES: [(&str, &str, &str); 7] = [
     (
         "clients' scripts",
         "the items of a list have no `kind` and `apiVersion`, also for a request without `User-Agent`",
@@ -25,7 +25,16 @@ const CHANGES: [(&str, &str, &str); 6] = [
         "a null in a field that is not nullable is rejected, and the object stays as it is",
         "Try them with `kubectl apply --server-side --dry-run=server`, such as the files in DATA_DIR/manifests, and remove the nulls.",
     ),
-    ("log filters", "the target `raftsman_proxy` selects nothing", "Write `raftsman_gateway` in RAFTSMAN_LOG."),
+    (
+        "log filters",
+        "the targets raftsman_proxy, raftsman_controller and raftsman_registry are renamed",
+        "Write raftsman_gateway, raftsman_reconciler and raftsman_resources in RAFTSMAN_LOG.",
+    ),
+    (
+        "images",
+        "a WORKDIR that no layer contains is created for root, and no longer for the container's user",
+        "Create the directory in the image. Docker and BuildKit do that by themselves.",
+    ),
 ];
 
 fn judge(_: &Snapshot) -> Vec<Entry> {

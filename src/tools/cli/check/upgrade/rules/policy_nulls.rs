@@ -11,7 +11,8 @@ pub(super) const RULE: Rule = Rule { reads: &[&[POLICIES]], judge };
 const POLICIES: Source =
     Source::new("admissionregistration.k8s.io/v1", "MutatingAdmissionPolicy", "mutatingadmissionpolicies");
 
-const TEXT: &str = "an applyConfiguration sets a field to null, which fails the mutation instead of clearing the field";
+const TEXT: &str =
+    "an applyConfiguration sets a field to null, so the request is denied, or with failurePolicy Ignore not mutated";
 const REMEDY: &str = "Clear the field with a `jsonPatch` mutation that has `op: \"remove\"`.";
 
 fn judge(snapshot: &Snapshot) -> Vec<Entry> {

@@ -18,7 +18,7 @@ const WEBHOOKS: &[Source] = &[
     Source::new(API_VERSION, "MutatingWebhookConfiguration", "mutatingwebhookconfigurations"),
 ];
 
-const POLICY_TEXT: &str = "reads spec.replicas, which a Scale of zero replicas lacks, so scaling to or from zero fails";
+const POLICY_TEXT: &str = "reads spec.replicas, which a Scale of zero replicas lacks, so scaling to or from zero is denied, or with failurePolicy Ignore not checked";
 const POLICY_REMEDY: &str = "Write `object.spec.?replicas.orValue(0)`.";
 const WEBHOOK_TEXT: &str = "receives a Scale of zero replicas without spec.replicas";
 const WEBHOOK_REMEDY: &str = "Make the webhook read a missing `replicas` as 0. One that is written in Go does so.";

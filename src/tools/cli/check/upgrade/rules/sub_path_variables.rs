@@ -46,6 +46,10 @@ fn references(expression: &str) -> impl Iterator<Item = &str> {
 
 fn look_up(workload: Workload<'_>, container: &Value, name: &str) -> Variable {
     let Some(variable) = container.list("env").iter().rfind(|variable| variable.text("name") == name) else {
+        if name == "JOB_COMPLETION_INDEX" && is_indexed(workload.object) {
+            return Variable::Set;
+        }
+
         let may_be_of_service = name.ends_with("_SERVICE_HOST") || name.contains("_PORT");
 
         return if may_be_of_service || !container.list("envFrom").is_empty() {
@@ -69,6 +73,11 @@ fn look_up(workload: Workload<'_>, container: &Value, name: &str) -> Variable {
             _ => Variable::Set,
         }
     }
+}
+
+/// The controller of an indexed Job adds the variable to its pods.
+fn is_indexed(object: &Value) -> bool {
+    ["spec.completionMode", "spec.jobTemplate.spec.completionMode"].iter().any(|path| object.text(path) == "Indexed")
 }
 
 /// Only a label or an annotation can be empty, as in `metadata.labels['app']`.
