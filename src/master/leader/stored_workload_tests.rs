@@ -364,23 +364,59 @@ async fn an_undo_returns_to_the_stored_history() {
 
 #[tokio::test]
 async fn a_former_replica_set_does_not_become_the_current_one() {
-    let cluster = Cluster::upgraded(ROUNDING).await;
+    // The two versions differ only in the rounding. With `1m`, the former one needs no migration of its own.
+    for former_cpu in ["200u", "1m"] {
+        let cluster = Cluster::upgraded(ROUNDING).await;
+        for object in cluster.list(REPLICA_SETS) {
+            let spec = |json: &mut Value| {
+                let container = &mut at_mut(json, SPEC).unwrap()["containers"][0];
+                if container["args"] == json!(["1"]) {
+                    container["args"] = json!(["2"]);
+                    set(container, "resources.requests.cpu", former_cpu);
+                }
+            };
+            cluster.overwrite(&object, spec).await;
+        }
+        let before = cluster.identities(&[REPLICA_SETS, "pods"]);
 
-    // The two versions now differ only in the rounding.
-    for object in cluster.list(REPLICA_SETS) {
-        let spec = |json: &mut Value| {
-            let container = &mut at_mut(json, SPEC).unwrap()["containers"][0];
-            if container["args"] == json!(["1"]) {
-                container["args"] = json!(["2"]);
-                set(container, "resources.requests.cpu", "200u");
-            }
-        };
-        cluster.overwrite(&object, spec).await;
+        cluster.api.migrate_templates().await.unwrap();
+        for object in cluster.list(REPLICA_SETS) {
+            let replica_set = target("replicasets").with_name(object.key.name());
+            cluster.patch(&replica_set, PatchKind::Merge, &json!({ "metadata": { "labels": { "a": "b" } } })).await;
+        }
+        cluster.settle().await;
+
+        let templates: Vec<Value> = cluster.list(REPLICA_SETS).iter().map(|object| json_of(object)).collect();
+        let marked = templates.iter().filter(|all| all.has("spec.template.metadata.annotations")).count();
+        assert_eq!((marked, cluster.identities(&[REPLICA_SETS, "pods"])), (1, before), "{former_cpu}");
     }
-    cluster.api.migrate_templates().await.unwrap();
+}
 
-    let spec = cluster.get("deployments").at(SPEC).clone();
-    assert_eq!(cluster.list(REPLICA_SETS).iter().filter(|object| *json_of(object).at(SPEC) == spec).count(), 1);
+#[tokio::test]
+async fn a_replace_keeps_the_stored_pull_policy_if_admission_completes_the_spec() {
+    let cluster = Cluster::upgraded(PULL_POLICY).await;
+    let stored = cluster.list("apps/deployments").remove(0);
+    cluster.overwrite(&stored, |json| set(json, "spec.template.spec.hostname", "injected")).await;
+
+    let rule =
+        json!({ "apiGroups": ["apps"], "apiVersions": ["v1"], "operations": ["UPDATE"], "resources": ["deployments"] });
+    let expression = "[JSONPatch{op: 'add', path: '/spec/template/spec/hostname', value: 'injected'}]";
+    let policy = json!({
+        "matchConstraints": { "resourceRules": [rule] },
+        "reinvocationPolicy": "Never",
+        "mutations": [{ "patchType": "JSONPatch", "jsonPatch": { "expression": expression } }],
+    });
+    let binding = json!({ "policyName": "inject" });
+    for (plural, spec) in [("mutatingadmissionpolicies", policy), ("mutatingadmissionpolicybindings", binding)] {
+        let target = Target::named("admissionregistration.k8s.io", "v1", plural, "", "").unwrap();
+        let object = json!({ "metadata": { "name": "inject" }, "spec": spec });
+        cluster.api.create(&cluster.client, &target, object, &cluster.options).await.unwrap();
+    }
+
+    let before = cluster.get("deployments").at(SPEC).clone();
+    cluster.replace("deployments", written_spec(PULL_POLICY, "2")).await.unwrap();
+
+    assert_eq!(*cluster.get("deployments").at(SPEC), before);
 }
 
 #[tokio::test]

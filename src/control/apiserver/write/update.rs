@@ -8,7 +8,7 @@ use super::convert::to_storage_version;
 use super::decode::{drop_duplicate_owners, prune_applied};
 use super::encode::draft;
 use super::managers::{self, Ownership};
-use super::migration::keep_stored_defaults;
+use super::migration::StoredDefaults;
 use super::plan::{Change, Effects, Plan};
 use super::request::WriteRequest;
 use super::{Preconditions, Target, deletion};
@@ -48,7 +48,10 @@ pub(super) fn plan_update(
     set(&mut object, "metadata.resourceVersion", current.revision.to_string());
 
     drop_duplicate_owners(&mut object, options);
-    keep_stored_defaults(view, request, &mut object, old);
+    let stored_defaults = StoredDefaults::of(view, request, &object, old);
+    if let Some(defaults) = &stored_defaults {
+        defaults.keep(&mut object);
+    }
     target.kind.default(&mut object);
     // `old` has the zero values too, so omitting them is not a change.
     unset_fields::add_zero_values_as_sent(target.kind.schema(), &mut object);
@@ -58,7 +61,9 @@ pub(super) fn plan_update(
 
     ctx.admission.mutate(ctx, requester, Operation::Update, target, &mut object, Some(old))?;
     // Again, because the spec may equal the stored one only with what a webhook adds.
-    keep_stored_defaults(view, request, &mut object, old);
+    if let Some(defaults) = &stored_defaults {
+        defaults.keep(&mut object);
+    }
     drop_duplicate_owners(&mut object, options);
     // Again, because a webhook may have replaced parts of the object.
     unset_fields::add_zero_values(target.kind.schema(), &mut object);

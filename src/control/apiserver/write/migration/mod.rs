@@ -17,14 +17,14 @@
 mod omitted;
 mod plan;
 
-pub(super) use omitted::keep_stored_defaults;
+pub(super) use omitted::StoredDefaults;
 
 use super::Target;
 use super::errors::store_error;
 use futures::{TryStreamExt as _, stream};
 use raftsman_apimachinery::status::Status;
 use raftsman_resources::kinds::template;
-use raftsman_state::store::Store;
+use raftsman_state::store::{Store, StoreError};
 use raftsman_state::{Body, Key, Op, Outcome, Resource, Txn, View};
 use std::sync::Arc;
 use tokio::sync::Mutex;
@@ -112,7 +112,15 @@ async fn migrate(store: &dyn Store, key: Key) -> Result<(), Status> {
     let mut conflicts = 0;
 
     while let Some(txn) = plan::workload(&view, &key) {
-        let outcome = store.propose(txn).await.map_err(|error| store_error(&error))?;
+        let outcome = match store.propose(txn).await {
+            Ok(outcome) => outcome,
+            // No retry can succeed, and one tenant's objects must not block the writes to all other workloads.
+            Err(error @ StoreError::TooLarge { .. }) => {
+                tracing::warn!(%key, %error, "a workload's pod templates are too large to migrate; leaving them");
+                return Ok(());
+            }
+            Err(error) => return Err(store_error(&error)),
+        };
 
         conflicts += usize::from(!matches!(outcome, Outcome::Committed(_)));
         if conflicts == MAX_CONFLICTS {

@@ -32,48 +32,74 @@ pub(super) fn may_apply(workload: &Value, spec: &Value) -> bool {
         || workload.list(CLAIM_TEMPLATES).iter().any(has_default_status)
 }
 
-/// Restores the defaults of release 0.1 that an update of a migrated workload omits. Call it before the kind's defaults.
-pub(in crate::write) fn keep_stored_defaults(view: &View, request: WriteRequest<'_>, object: &mut Value, old: &Value) {
-    let WriteRequest { target, options, .. } = request;
-    let Some(template_path) = template::path(target.info()) else { return };
-    if target.subresource == Some(Subresource::Status) || view.get(&workload_key(meta::uid(old))).is_none() {
-        return;
-    }
+/// An update of a migrated workload, which may omit defaults of release 0.1.
+pub(in crate::write) struct StoredDefaults<'a> {
+    request: WriteRequest<'a>,
+    old: &'a Value,
+    spec_path: String,
+    /// The containers that were sent without a pull policy. After the kind's defaults, they can no longer be told from others.
+    without_pull_policy: Vec<String>,
+}
 
-    // Claim templates are immutable, so the stored status could never be corrected.
-    for (claim, stored) in list_mut(object, CLAIM_TEMPLATES).iter_mut().zip(old.list(CLAIM_TEMPLATES)) {
-        if has_default_status(stored) {
-            copy(claim, stored, "status");
+impl<'a> StoredDefaults<'a> {
+    /// `None` for any other update. Call it before the kind's defaults.
+    pub fn of(view: &View, request: WriteRequest<'a>, sent: &Value, old: &'a Value) -> Option<Self> {
+        let target = request.target;
+        let template_path = template::path(target.info())?;
+        if target.subresource == Some(Subresource::Status) || view.get(&workload_key(meta::uid(old))).is_none() {
+            return None;
         }
+
+        let spec_path = format!("{template_path}.spec");
+        let containers = CONTAINER_LISTS.iter().flat_map(|list| sent.at(&spec_path).list(list));
+        let without_pull_policy = containers
+            .filter(|container| container.text("imagePullPolicy").is_empty())
+            .map(|container| container.text("name").to_owned())
+            .collect();
+
+        Some(Self { request, old, spec_path, without_pull_policy })
     }
 
-    let path = format!("{template_path}.spec");
-    let mut spec = object.at(&path).clone();
-    restore_omitted(&mut spec, old.at(&path));
-    if spec == *object.at(&path) {
-        return;
-    }
+    /// Restores the omitted values, if their omission is the pod spec's only change.
+    pub fn keep(&self, object: &mut Value) {
+        let WriteRequest { target, options, .. } = self.request;
+        let old = self.old;
+        let path = &self.spec_path;
 
-    let mut restored = object.clone();
-    set(&mut restored, &path, spec);
-    target.kind.default(&mut restored);
-    pod::drop_disabled_fields(target.info(), &mut restored, old);
+        // Claim templates are immutable, so the stored status could never be corrected.
+        for (claim, stored) in list_mut(object, CLAIM_TEMPLATES).iter_mut().zip(old.list(CLAIM_TEMPLATES)) {
+            if has_default_status(stored) {
+                copy(claim, stored, "status");
+            }
+        }
 
-    if restored.at(&path) == old.at(&path) {
-        copy(object, old, &path);
-        options.warnings.add(format!(
-            "{path}: the stored hostPort, imagePullPolicy or maxSkew is kept although it was omitted, so that nothing rolls \
-             out; to remove it, change another field of the pod spec too"
-        ));
+        let mut spec = object.at(path).clone();
+        restore_omitted(&mut spec, old.at(path), &self.without_pull_policy);
+        if spec == *object.at(path) {
+            return;
+        }
+
+        let mut restored = object.clone();
+        set(&mut restored, path, spec);
+        target.kind.default(&mut restored);
+        pod::drop_disabled_fields(target.info(), &mut restored, old);
+
+        if restored.at(path) == old.at(path) {
+            copy(object, old, path);
+            options.warnings.add(format!(
+                "{path}: the stored hostPort, imagePullPolicy or maxSkew is kept although it was omitted, so that nothing \
+                 rolls out; to remove it, change another field of the pod spec too"
+            ));
+        }
     }
 }
 
 /// Lists are paired by position: if their order differs, the spec has another change anyway.
-fn restore_omitted(spec: &mut Value, stored_spec: &Value) {
+fn restore_omitted(spec: &mut Value, stored_spec: &Value, without_pull_policy: &[String]) {
     for list in CONTAINER_LISTS {
         for (container, stored) in list_mut(spec, list).iter_mut().zip(stored_spec.list(list)) {
-            if has_default_pull_policy(stored) {
-                restore(container, stored, "imagePullPolicy");
+            if has_default_pull_policy(stored) && without_pull_policy.iter().any(|name| name == stored.text("name")) {
+                copy(container, stored, "imagePullPolicy");
             }
 
             for (port, stored) in list_mut(container, "ports").iter_mut().zip(stored.list("ports")) {

@@ -38,7 +38,10 @@ const PATCH_DIRECTIVE: &str = "$patch";
 
 const HASH_LABEL: &str = "pod-template-hash";
 
-/// A transaction takes no more of the history once it has this size. With the last object, it stays below the store's limit.
+/// Set in the template of a former ReplicaSet that would otherwise come to equal the current one.
+const FORMER_ANNOTATION: &str = "raftsman.io/former-template";
+
+/// A transaction takes no former ReplicaSet or revision that brings it above this size, which is half of the store's limit.
 const MAX_TXN_BYTES: usize = 4 << 20;
 
 /// The next transaction for the object at `key`. `None` if it is migrated, or is part of another object's history.
@@ -47,26 +50,23 @@ pub(super) fn workload(view: &View, key: &Key) -> Option<Txn> {
     let owner = Stored::of(object)?;
     let history = history(view, &owner);
 
-    let mut txn = Txn { compares: vec![Compare::Absent(completion_key())], ..Txn::default() };
-    let mut bytes = 0;
+    // Without any one of these, the controller would find another current template, and roll out.
+    let inseparable = [&owner].into_iter().chain(&history.inseparable).filter(|stored| stored.is_outdated());
+    let mut rewrites: Vec<Rewrite> = inseparable.map(Stored::rewrite).collect::<Option<_>>()?;
+    let mut bytes: usize = rewrites.iter().map(Rewrite::bytes).sum();
 
-    for stored in [&owner].into_iter().chain(&history).filter(|stored| stored.is_outdated()) {
-        let draft = match stored.migrated_draft() {
-            Ok(draft) => draft,
-            Err(error) => {
-                // No write to it can succeed either, and it must not block those to other workloads.
-                tracing::warn!(key = %stored.object.key, %error, "cannot store a pod template with its defaults; leaving it");
-                break;
-            }
-        };
-
-        txn.compares.push(Compare::Revision(draft.key.clone(), stored.object.revision));
-        txn.ops.push(draft.put());
-
-        bytes += draft.body.json.len();
-        if bytes > MAX_TXN_BYTES {
+    for rewrite in history.former.iter().filter(|stored| stored.is_outdated()).filter_map(Stored::rewrite) {
+        bytes += rewrite.bytes();
+        if bytes > MAX_TXN_BYTES && !rewrites.is_empty() {
             break;
         }
+        rewrites.push(rewrite);
+    }
+
+    let mut txn = Txn { compares: vec![Compare::Absent(completion_key())], ..Txn::default() };
+    for Rewrite { draft, revision } in rewrites {
+        txn.compares.push(Compare::Revision(draft.key.clone(), revision));
+        txn.ops.push(draft.put());
     }
 
     let record = workload_key(&object.meta.uid);
@@ -95,9 +95,16 @@ fn is_independent(view: &View, object: &Object) -> bool {
     resource != REVISIONS && view.by_uid(&controller.uid).and_then(|owner| history_resource(owner)) != Some(resource)
 }
 
-/// The ReplicaSets or revisions to migrate with `owner`. Those with its template come first, so that they share its transaction.
-fn history<'a>(view: &'a View, owner: &Stored<'_>) -> Vec<Stored<'a>> {
-    let Some(resource) = history_resource(owner.object) else { return Vec::new() };
+/// The ReplicaSets or revisions of a workload.
+#[derive(Default)]
+struct History<'a> {
+    /// Those that decide which template is current. They share the owner's transaction.
+    inseparable: Vec<Stored<'a>>,
+    former: Vec<Stored<'a>>,
+}
+
+fn history<'a>(view: &'a View, owner: &Stored<'_>) -> History<'a> {
+    let Some(resource) = history_resource(owner.object) else { return History::default() };
     let uid = &owner.object.meta.uid;
 
     let dependents = view.by_owner(uid).filter(|object| object.key.resource.as_str() == resource);
@@ -105,21 +112,23 @@ fn history<'a>(view: &'a View, owner: &Stored<'_>) -> Vec<Stored<'a>> {
         dependents.filter(|object| object.meta.controller().is_some_and(|controller| controller.uid == *uid));
     let all: Vec<Stored<'a>> = controlled.filter_map(|object| Stored::of(object)).collect();
     if !all.iter().any(Stored::is_outdated) {
-        return Vec::new();
+        return History::default();
     }
 
     let template = compared_form(owner.template());
-    let (mut current, mut former): (Vec<_>, Vec<_>) =
+    let (mut inseparable, mut former): (Vec<_>, Vec<_>) =
         all.into_iter().partition(|stored| compared_form(stored.template()) == template);
 
     // Of several ReplicaSets with its template, a Deployment rolls out the oldest. So none may come to equal the current one.
-    if resource == REPLICA_SETS && !current.is_empty() {
+    if resource == REPLICA_SETS && !inseparable.is_empty() {
         let migrated = compared_form(&owner.migrated_template);
-        former.retain(|stored| compared_form(&stored.migrated_template) != migrated);
+        for mut stored in former.extract_if(.., |stored| compared_form(&stored.migrated_template) == migrated) {
+            stored.mark_as_former();
+            inseparable.push(stored);
+        }
     }
 
-    current.append(&mut former);
-    current
+    History { inseparable, former }
 }
 
 /// A template as the controllers compare it.
@@ -137,6 +146,18 @@ fn typed_template(template: &Value) -> Option<PodTemplateSpec> {
     remove(&mut template, PATCH_DIRECTIVE);
 
     typed::<PodTemplate>(&json!({ "template": template })).ok()?.template
+}
+
+/// The migrated form of an object, which replaces it only at this revision.
+struct Rewrite {
+    draft: Draft,
+    revision: u64,
+}
+
+impl Rewrite {
+    fn bytes(&self) -> usize {
+        self.draft.body.json.len()
+    }
 }
 
 /// A stored object with a pod template.
@@ -169,6 +190,24 @@ impl<'a> Stored<'a> {
 
     fn is_outdated(&self) -> bool {
         *self.template() != self.migrated_template
+    }
+
+    fn mark_as_former(&mut self) {
+        let mut annotations = self.migrated_template.at("metadata.annotations").clone();
+        annotations[FORMER_ANNOTATION] = "true".into();
+
+        set(&mut self.migrated_template, "metadata.annotations", annotations);
+    }
+
+    /// `None` if the object cannot be stored. No write to it can succeed either, and it must not block those to other workloads.
+    fn rewrite(&self) -> Option<Rewrite> {
+        match self.migrated_draft() {
+            Ok(draft) => Some(Rewrite { draft, revision: self.object.revision }),
+            Err(error) => {
+                tracing::warn!(key = %self.object.key, %error, "cannot store a pod template with its defaults; leaving it");
+                None
+            }
+        }
     }
 
     fn migrated_draft(&self) -> Result<Draft, Status> {
