@@ -63,7 +63,8 @@ impl Survey {
             let host = format!("master {name}");
             match *release {
                 Release::TooOld => too_old.push(OutsideWindow::HostTooOld { host }),
-                Release::Oldest { cluster_level } if !self.is_within_window() => {
+                // A master with an empty disk reports no level, and may need this one to get its data back.
+                Release::Oldest { cluster_level } if cluster_level > 0 && !self.is_within_window() => {
                     held.push(OutsideWindow::LevelTooLow { host, level: cluster_level });
                 }
                 Release::Oldest { .. } | Release::Current => {}
@@ -180,6 +181,11 @@ mod tests {
             assert_eq!(found(releases).verdict(), Ok(()), "{releases:?}");
             assert_eq!(found(releases).problems(), [], "{releases:?}");
         }
+    }
+
+    #[test]
+    fn master_with_an_empty_disk_keeps_no_other_from_starting() {
+        assert_eq!(found(&[Release::Oldest { cluster_level: 0 }, Release::Current]).verdict(), Ok(()));
     }
 
     #[test]
