@@ -5,7 +5,8 @@
 //! with its Node, and reads the release from that. Nothing that the agent sends until then is applied; an accepted agent sends
 //! it again after the stream's second `Welcome`.
 //!
-//! A refused agent can still renew its lease. Otherwise the leader would take the node for lost, and evict its running pods.
+//! A refused agent can still renew its lease. Otherwise the leader would take the node for lost, and evict its running pods. If the
+//! lease does expire, its fenced pods stay frozen until the node is upgraded, because only the stream can thaw them.
 
 use futures::{Stream, StreamExt as _};
 use parking_lot::Mutex;
@@ -50,7 +51,7 @@ impl OutdatedAgents {
 
         let error = OutsideWindow::HostTooOld { host: format!("node {node}") };
         if self.is_due_for_log(node) {
-            tracing::error!(node, release, %error, "refusing a node; its pods keep running, but it receives no changes");
+            tracing::error!(node, release, %error, "refusing a node; it keeps its pods, but receives no changes, and frozen pods stay frozen");
         }
 
         Err(Status::failed_precondition(error.to_string()))

@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 use tokio_stream::wrappers::ReceiverStream;
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Used if there is no peer, or its version lacks the service.
+/// Used if there is no peer, or it lacks the service.
 const NO_PEER_RETRY_DELAY: Duration = Duration::from_secs(10);
 const MAX_CHANGES_PER_MESSAGE: usize = 4096;
 /// Messages queued for the peer; further changes wait in the kernel.

@@ -87,7 +87,7 @@ fn build_pod(mut pod: Value, origin: &Origin, node: &str, existing: &ExistingPod
         tracing::warn!(
             pod = name,
             error,
-            "invalid static pod manifest; the pod runs on, but will not start after a reboot"
+            "invalid static pod manifest; the existing pod runs on, but a new one would be rejected"
         );
     }
 

@@ -1,6 +1,6 @@
 //! The records that tell other members which ones are tiebreakers. Each member maintains its own, from its configuration.
 //!
-//! They are ordinary objects rather than part of Raft's membership, so binaries that predate them store and ignore them.
+//! They are ordinary objects rather than part of Raft's membership, so a change needs no change of membership.
 
 use crate::member::Core;
 use crate::rt;
