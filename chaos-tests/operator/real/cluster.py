@@ -1,6 +1,5 @@
-"""A local cluster whose hosts each have a data disk that can be detached. It uses only commands of release 0.1."""
+"""A local cluster whose hosts each have a data disk that can be detached."""
 
-import json
 import os
 import re
 import shutil
@@ -132,22 +131,6 @@ class Cluster:
         copy(home / "pki", issued)
         for name in ("masters.json", "disk.key", "backup.key", "data-dir.json"):
             (issued / name).unlink(missing_ok=True)
-
-    def make_masters_nodes(self) -> None:
-        hosts = [{"name": name, "address": self.setting(name, "address"), "roles": ["master", "node"]} for name in self.masters()]
-        network = {key: self.setting("m1", key) for key in ("podCidr", "serviceCidr")}
-        file = self.work / "cluster.yaml"
-        file.write_text(json.dumps({"cluster": self.name, "vip": self.setting("m1", "vip"), "network": network, "hosts": hosts}))
-
-        pki = self.work / "pki"
-        shutil.copytree(self.dir / "pki", pki / "ca")
-        run(self.binary, "pki", "issue", "-f", file, "--out", pki)
-
-        for master in self.masters():
-            self.power_off(master)
-            for name in ("host.crt", "host.key"):
-                shutil.copy(pki / "hosts" / master / "pki" / name, self.dir / master / "pki")
-            self.edit(master, "^- master$", "- master\n- node")
 
     def keep_logs(self, parent: Path, transcript: list[str]) -> None:
         directory = parent / f"{self.name}-{time.strftime('%H%M%S')}"

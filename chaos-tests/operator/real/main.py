@@ -35,12 +35,12 @@ class Steps:
         cluster = self.cluster
         image = Path(os.environ["RAFTSMAN_IMAGES"]) / "busybox.tar"
         size = ["--masters", "1" if self.shape == "one" else "3", "--nodes", self.spare[1:]]
+        if self.shape == "both":
+            size.append("--both-roles")
         run(cluster.binary, "up", "--name", cluster.name, *size, "--no-sample", "--image-dir", cluster.work, "--image", image)
 
         cluster.add_disk(self.spare)
         cluster.kubectl("delete", "node", self.spare).check_returncode()
-        if self.shape == "both":
-            cluster.make_masters_nodes()
 
         hosts = sorted({*cluster.masters(), *self.nodes})
         for host in hosts:
