@@ -8,12 +8,11 @@ use futures::{Stream, StreamExt};
 use parking_lot::RwLock;
 use raftsman_api::faults::FaultRequest;
 use raftsman_logs::host::HostLogs;
-use raftsman_network::interface::Network;
 use raftsman_node_objects::cache::ObjectCache;
 use raftsman_proto::v1::agent_server::Agent;
 use raftsman_proto::v1::{
-    Chunk, ForwardInput, Image, ListImagesRequest, ListImagesResponse, LogsRequest, MetricsRequest, MetricsResponse,
-    PodFaultRequest, PodRef, StatsRequest, StatsResponse, StreamInput,
+    Chunk, ForwardInput, Image, ListImagesRequest, ListImagesResponse, LogsRequest, PodFaultRequest, PodRef,
+    StatsRequest, StatsResponse, StreamInput,
 };
 use raftsman_runtime::interface::{ExecRequest, Images, LogOptions, Pods, RuntimeError};
 use raftsman_util::panic_guard::{Panicked, try_catch_async, try_catch_stream};
@@ -29,7 +28,6 @@ use tracing::{Instrument as _, Span};
 pub struct AgentService {
     pub pods: Arc<dyn Pods>,
     pub images: Arc<dyn Images>,
-    pub network: Arc<dyn Network>,
     /// Resource usage over the last hour.
     pub history: Arc<UsageHistory>,
     pub logs: HostLogs,
@@ -187,11 +185,5 @@ impl Agent for AgentService {
             }
         }
         Ok(Response::new(stats::response(usage, history)))
-    }
-
-    async fn metrics(&self, _request: Request<MetricsRequest>) -> Result<Response<MetricsResponse>, Status> {
-        let text = async { self.network.dns_metrics().await.map_err(|error| Status::unavailable(error.to_string())) };
-        let text = guard_panic("collecting metrics", text).await?;
-        Ok(Response::new(MetricsResponse { text: [text, self.logs.metrics()].concat() }))
     }
 }

@@ -171,7 +171,6 @@ mod tests {
                 faults: Arc::default(),
                 pods: Arc::new(FakePods::new()),
                 images: Arc::clone(&images),
-                network: Arc::new(FakeNetwork::default()),
                 history: Arc::default(),
                 logs: HostLogs::new(log_store, "n1", "cluster", Default::default()),
                 host_ips: Vec::new(),

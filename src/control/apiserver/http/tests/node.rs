@@ -12,8 +12,8 @@ use raftsman_proto::v1::agent_server::{Agent, AgentServer};
 use raftsman_proto::v1::stream_input::Input;
 use raftsman_proto::v1::stream_output::Output;
 use raftsman_proto::v1::{
-    Chunk, ContainerUsage, ForwardInput, ListImagesRequest, ListImagesResponse, LogsRequest, MetricsRequest,
-    MetricsResponse, PastUsage, PodRef, PodUsage, StatsRequest, StatsResponse, StreamInput, StreamOutput, Usage,
+    Chunk, ContainerUsage, ForwardInput, ListImagesRequest, ListImagesResponse, LogsRequest, PastUsage, PodRef,
+    PodUsage, StatsRequest, StatsResponse, StreamInput, StreamOutput, Usage,
 };
 use raftsman_resources::kind::Subresource;
 use serde_json::{Value, json};
@@ -183,13 +183,6 @@ impl Agent for EchoAgent {
         _request: tonic::Request<ListImagesRequest>,
     ) -> Result<tonic::Response<ListImagesResponse>, tonic::Status> {
         Err(tonic::Status::unimplemented("not here"))
-    }
-
-    async fn metrics(
-        &self,
-        _request: tonic::Request<MetricsRequest>,
-    ) -> Result<tonic::Response<MetricsResponse>, tonic::Status> {
-        Ok(tonic::Response::new(MetricsResponse { text: "requests_total 1\n".to_owned() }))
     }
 
     async fn stats(

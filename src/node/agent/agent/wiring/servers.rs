@@ -42,7 +42,6 @@ impl Wiring {
                 faults: Arc::new(Faults::new(&self.config)),
                 pods: Arc::clone(&deps.pods),
                 images: Arc::clone(&deps.images),
-                network: Arc::clone(&deps.network),
                 history,
                 logs: self.logs.clone(),
                 host_ips: self.config.addresses().iter().copied().collect(),
