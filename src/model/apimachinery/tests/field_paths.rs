@@ -44,7 +44,6 @@ const NOT_IN_SCHEMA: &[&str] = &[
     "clusters.names",
     "clusters.selector",
     "overrides",
-    "rollout",
     "rollout.hold",
     "rollout.order",
     "spec.dependencies",
@@ -78,8 +77,8 @@ const NOT_IN_SCHEMA: &[&str] = &[
     "status.txt",
 ];
 
-/// Directories and files with these names are not production code, or deal with custom kinds.
-const SKIPPED: &[&str] = &["tests", "testing", "fixture", "fixtures", "manual_tests", "node_modules", "federation"];
+/// Directories and files whose names end in these are not production code, or deal with custom kinds.
+const SKIPPED: &[&str] = &["tests", "testing", "fixture", "fixtures", "node_modules", "federation"];
 
 /// Inline test modules and comment lines.
 const IGNORED_TEXT: &str = r"(?ms)^#\[cfg\(test\)\]\n[a-z() ]*mod \w+ \{$.*?^\}$|^ *//[^\n]*";
@@ -134,7 +133,9 @@ fn misspelled_paths_are_not_in_the_schema() {
 #[test]
 fn field_paths_in_production_code_are_in_the_schema() {
     let ignored_text = Regex::new(IGNORED_TEXT).unwrap();
-    let is_skipped = |path: &Path| path.file_stem().is_some_and(|stem| SKIPPED.iter().any(|name| stem == *name));
+    let is_skipped = |path: &Path| {
+        path.file_stem().is_some_and(|stem| SKIPPED.iter().any(|name| stem.to_string_lossy().ends_with(name)))
+    };
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap();
     let mut sources = Vec::new();
     for entry in WalkDir::new(root).into_iter().filter_entry(|entry| !is_skipped(entry.path())) {

@@ -101,7 +101,8 @@ mod tests {
             let line =
                 TestArgs::try_parse_from(format!("raftsman {command} --name no-such-cluster").split(' ')).unwrap();
             let error = format!("{:#}", crate::run(line.command).await.unwrap_err());
-            assert!(error.contains("no local cluster in /var/lib/raftsman/no-such-cluster"), "{command}: {error}");
+            // Root is told that the cluster is missing, and other users that its kubeconfig is.
+            assert!(error.contains("/var/lib/raftsman/no-such-cluster"), "{command}: {error}");
         }
     }
 
