@@ -24,10 +24,14 @@ fn pages() -> Vec<Page> {
     let docs = WalkDir::new(root.join("docs")).into_iter().map(|entry| entry.unwrap().into_path());
     let all = std::iter::once(root.join("README.md"))
         .chain(docs.filter(|path| path.extension().is_some_and(|it| it == "md")));
-    all.map(|path| Page { text: std::fs::read_to_string(&path).unwrap(), path }).collect()
+    all.map(Page::read).collect()
 }
 
 impl Page {
+    fn read(path: PathBuf) -> Self {
+        Self { text: std::fs::read_to_string(&path).unwrap(), path }
+    }
+
     /// The fenced code blocks in `language`.
     fn blocks(&self, language: &str) -> Vec<String> {
         let mut blocks = Vec::new();
@@ -106,7 +110,11 @@ fn documented_commands_parse() {
 
 #[test]
 fn links_resolve() {
-    for page in pages() {
+    // Not among the pages, because they also name commands and fields that no longer exist, or are not about the product.
+    let others =
+        ["CHANGELOG.md", "CONTRIBUTING.md"].map(|name| Page::read(Path::new(env!("CARGO_MANIFEST_DIR")).join(name)));
+
+    for page in pages().into_iter().chain(others) {
         for link in page.text.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
             if link.contains("://") {
                 continue;

@@ -1,4 +1,4 @@
-/** The results of a log search, over any number of connections. The frames are those of `src/logs/search/api.rs`. */
+/** The results of a log search, over any number of connections. The frames are those of `src/diagnostics/logs/search/api.rs`. */
 
 import { Refused, words } from '../api/status';
 import { stripEscapes } from './log';
