@@ -1,16 +1,10 @@
 /** YAML as text: enough of it to help who writes it. The server is who reads it. */
 
+import { withoutMetadata } from './metadata';
+
 /** Without `metadata.managedFields`, which is for programs. */
 export function forPeople(yaml: string): string {
-  const lines = yaml.split('\n');
-  const from = lines.findIndex((line) => /^ +managedFields:/.test(line));
-  if (from < 0) return yaml;
-  const depth = lines[from]!.search(/\S/);
-  // Items of a list may stand as far left as its name.
-  const inside = (line: string) => line.search(/\S/) > depth || line.startsWith(`${' '.repeat(depth)}- `);
-  let to = from + 1;
-  while (to < lines.length && inside(lines[to]!)) to++;
-  return [...lines.slice(0, from), ...lines.slice(to)].join('\n');
+  return withoutMetadata(yaml, 'managedFields');
 }
 
 /** Where a line's first `- ` and its name stand. */

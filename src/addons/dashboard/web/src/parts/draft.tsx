@@ -4,6 +4,7 @@ import { useEffect, useRef, useState } from 'preact/hooks';
 import { schemasOf } from '../api/schemas';
 import { Refused, words } from '../api/status';
 import { changed, diff, type Line } from '../model/diff';
+import { withoutMetadata } from '../model/metadata';
 import { hints, schemaOf, type Schemas } from '../model/schema';
 import { fieldOf } from '../model/yaml';
 import { Editor } from './editor';
@@ -25,7 +26,7 @@ type Verdict = { lines: (Line | null)[] } | { error: unknown };
 /** Who has stopped typing for so long wants to know. */
 const PAUSE = 600;
 /** They change with every write and say nothing. */
-const COUNTERS = /^ +(?:resourceVersion|generation): .*\n/gm;
+const COUNTERS = ['resourceVersion', 'generation'];
 
 export function Draft({ label, value, change, before, send, done, save }: Props) {
   const [verdict, setVerdict] = useState<Verdict | null>(null);
@@ -46,7 +47,7 @@ export function Draft({ label, value, change, before, send, done, save }: Props)
     if (value === before || !value.trim()) return;
     const timer = setTimeout(async () => {
       const found = await send(value, true).then(
-        (after): Verdict => ({ lines: changed(diff(before.replace(COUNTERS, ''), after.replace(COUNTERS, ''))) }),
+        (after): Verdict => ({ lines: changed(diff(withoutMetadata(before, ...COUNTERS), withoutMetadata(after, ...COUNTERS))) }),
         (error: unknown): Verdict => ({ error }),
       );
       if (newest.current === value) setVerdict(found);

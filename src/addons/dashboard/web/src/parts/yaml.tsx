@@ -4,6 +4,7 @@ import { useEffect, useState } from 'preact/hooks';
 import { request, YAML } from '../api/request';
 import { words } from '../api/status';
 import { type Kind, pathOf } from '../model/kind';
+import { withResourceVersion } from '../model/metadata';
 import type { Meta, Thing } from '../model/object';
 import { forPeople } from '../model/yaml';
 import { Draft } from './draft';
@@ -39,7 +40,7 @@ export function Yaml({ kind, object }: { kind: Kind; object: Thing }) {
 
   const send = async (yaml: string, dry: boolean) => {
     const query = new URLSearchParams({ fieldManager: 'raftsman-dashboard', fieldValidation: 'Strict', ...(dry && { dryRun: 'All' }) });
-    const newest = read === state ? yaml.replace(/^( +resourceVersion:).*$/m, `$1 "${resourceVersion}"`) : yaml;
+    const newest = read === state && resourceVersion ? withResourceVersion(yaml, resourceVersion) : yaml;
     const answer = await request(`${path}?${query}`, { method: 'PUT', type: YAML, accept: YAML, body: newest });
     return forPeople(await answer.text());
   };
