@@ -4,9 +4,8 @@ import http.client
 import threading
 from contextlib import closing
 
-from generator import ingress
-
 from api import IMAGE, TIMEOUT_SECONDS, Client, Json, await_success, collection, run
+from generator import ingress
 
 HOST = "quiet.test"
 

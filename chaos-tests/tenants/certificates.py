@@ -6,10 +6,9 @@ import ssl
 from functools import partial
 from pathlib import Path
 
+from api import TIMEOUT_SECONDS, Client, await_success, collection, run
 from bystander import HOST
 from lab import Lab
-
-from api import TIMEOUT_SECONDS, Client, await_success, collection, run
 
 INGRESSES = "ingresses.networking.k8s.io"
 

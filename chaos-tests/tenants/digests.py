@@ -6,10 +6,9 @@ import json
 from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
+from api import Client, Json, collection
 from bystander import pod
 from lab import Lab
-
-from api import Client, Json, collection
 
 AUTH = base64.b64encode(b"owner:password").decode()
 MANIFEST_TYPE = "application/vnd.oci.image.manifest.v1+json"

@@ -1,10 +1,9 @@
 """Steps for what a tenant gets only from an administrator: built-in volumes, others' volumes and high priorities."""
 
+from api import collection
 from bystander import pod
 from generator import claim
 from lab import Lab
-
-from api import collection
 
 CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
 

@@ -3,9 +3,8 @@
 import socket
 from pathlib import Path
 
-from lab import Lab, expect_connection, socket_in
-
 from api import collection
+from lab import Lab, expect_connection, socket_in
 
 
 def pods(lab: Lab) -> None:

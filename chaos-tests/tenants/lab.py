@@ -7,9 +7,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from bystander import Bystander, pod
-
 from api import Client, Json, await_success, collection, run
+from bystander import Bystander, pod
 
 CLONE_NEWNET = 0x40000000
 

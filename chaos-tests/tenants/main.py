@@ -17,6 +17,7 @@ import grants
 import node_limits
 import ownership
 import report as check_report
+from api import Client, administrator, await_success, collection, run
 from bystander import HOST, Bystander
 from certificates import certificates
 from digests import digests
@@ -24,8 +25,6 @@ from generator import MIB, Generator, Shape, ingress
 from isolation import hosts, pods, routes
 from lab import Lab
 from recovery import recovery
-
-from api import Client, administrator, await_success, collection, run
 
 # Peak resident memory of the master, and of the node's agent and resolver. The gateway has its container's limit.
 MAX_MEBIBYTES = {"m1": 1024, "n1": 512}

@@ -5,10 +5,9 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
+from api import await_success, collection, run
 from bystander import pod
 from lab import Lab, socket_in
-
-from api import await_success, collection, run
 
 QUERY = b"\0\1\1\0\0\1\0\0\0\0\0\0\x0akubernetes\7default\3svc\7cluster\5local\0\0\1\0\1"
 

@@ -2,11 +2,10 @@
 
 import os
 
+from api import await_success, collection, run
 from bystander import HOST
 from generator import ingress
 from lab import Lab
-
-from api import await_success, collection, run
 
 
 def gateway(lab: Lab) -> None:

@@ -2,9 +2,8 @@
 
 import os
 
-from lab import Lab
-
 from api import run
+from lab import Lab
 
 
 def recovery(lab: Lab) -> None:

@@ -3,9 +3,8 @@
 import os
 import subprocess
 
-from lab import Lab
-
 from api import TIMEOUT_SECONDS
+from lab import Lab
 
 
 def report(_: Lab) -> None:

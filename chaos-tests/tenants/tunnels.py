@@ -7,11 +7,10 @@ import sys
 from functools import partial
 from pathlib import Path
 
+from api import administrator, await_success, collection, run
 from bystander import pod
 from lab import socket_in, web_netns
 from main import passes
-
-from api import administrator, await_success, collection, run
 
 BACKEND_PORTS = {"host-gw": [], "vxlan": [8472], "tunnel": [51821], "wireguard": [51820]}
 # The tunnel between clusters, and VXLAN's default port.

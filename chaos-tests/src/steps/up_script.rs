@@ -38,20 +38,17 @@ impl SourceTree {
             symlink(Path::new(SCRIPTS_DIR).join(name), scripts.join(name))?;
         }
 
-        let build = format!(r#"if [ "$1" = --optimized ]; then echo {OPTIMIZED}; else echo {TRIAL}; fi"#);
-        let fakes = [("build.sh", build.as_str()), ("images.sh", ""), ("packages.sh", "install_packages() { :; }")];
+        let build = r#"if [ "$1" = --optimized ]; then echo release/raftsman; else echo trial/raftsman; fi"#;
+        let fakes = [("build.sh", build), ("images.sh", ""), ("packages.sh", "install_packages() { :; }")];
         for (name, body) in fakes {
             fs::write(scripts.join(name), format!("#!/bin/sh\n{body}\n"))?;
             fs::set_permissions(scripts.join(name), Permissions::from_mode(0o755))?;
         }
 
         for (build, profile) in [(TRIAL, "trial"), (OPTIMIZED, "release")] {
-            let copy = dir.path().join(build);
-            copy_with_version(binary, &copy, build)?;
-
-            // Without an earlier build, up.sh requires the disk space for one.
+            // Where Cargo puts it: without an earlier build there, up.sh requires the disk space for one.
             fs::create_dir(dir.path().join(profile))?;
-            symlink(&copy, dir.path().join(profile).join("raftsman"))?;
+            copy_with_version(binary, &dir.path().join(profile).join("raftsman"), build)?;
         }
 
         symlink(busybox_archive()?, dir.path().join("busybox.tar"))?;
