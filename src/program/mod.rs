@@ -2,10 +2,11 @@
 
 pub mod any_cluster;
 pub mod api_only;
+pub mod command_line;
 pub mod envtest;
 mod failure;
 pub mod logging;
-pub mod master_process;
+mod master_process;
 pub mod process;
 pub mod recovery;
 pub mod serve;

@@ -8,7 +8,7 @@ mod reference;
 mod shell;
 mod threat_model;
 
-use crate::parse;
+use super::command_line::parse;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use raftsman_config::{AuthenticationConfig, ClusterFile, HostConfig, Registries};
 use std::path::{Path, PathBuf};

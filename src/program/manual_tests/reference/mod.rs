@@ -80,7 +80,7 @@ fn escape(text: &str) -> String {
 
 #[test]
 fn commands_are_current() {
-    check_generated("commands.md", &commands::render(&crate::command_line()));
+    check_generated("commands.md", &commands::render(&crate::program::command_line::command_line()));
 }
 
 #[test]
