@@ -3,7 +3,7 @@
 #
 #   scripts/test.sh                  unit and integration tests, a short simulation, and a cluster through a leader kill,
 #                                    a node loss and a restore
-#   scripts/test.sh full [STAGE...]  the rest, which needs an idle machine: timing, simulation, lints, packages, e2e, chaos
+#   scripts/test.sh full [STAGE...]  the rest, on an idle machine: timing, dashboard, simulation, lints, packages, e2e, chaos
 #   scripts/test.sh all              both
 #   scripts/test.sh unit             both, without the local clusters
 #   scripts/test.sh smoke            only the cluster of the first command
@@ -43,7 +43,7 @@ export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$HOME/.cache/raftsman/target}
 . scripts/test/prepare.sh
 
 short_stages=(tests short-simulation smoke)
-full_stages=(timing simulation lints packages e2e chaos)
+full_stages=(timing dashboard simulation lints packages e2e chaos)
 
 lane=${1:-}
 [ $# -eq 0 ] || shift
@@ -60,7 +60,7 @@ begin_run
 case $lane in
 '') stages=("${short_stages[@]}") ;;
 all) stages=("${short_stages[@]}" "${full_stages[@]}") ;;
-unit) stages=(tests short-simulation timing simulation lints packages) ;;
+unit) stages=(tests short-simulation timing dashboard simulation lints packages) ;;
 smoke | upgrade | formats | pod-faults | operator | tenants | federation | s3 | opensearch | postgres | ecosystem) stages=("$lane") ;;
 explore) stages=(explore); applications=("$@"); set -- ;;
 networks) stages=(networks); networks=("$@"); set -- ;;
@@ -86,6 +86,9 @@ prepare
 run_stage tests scripts/isolate.sh scripts/test/nextest.sh
 run_stage short-simulation scripts/isolate.sh raftsman-sim --seeds 0..10
 run_stage smoke scripts/isolate.sh scripts/test/smoke.sh
+
+# Not isolated, because it downloads packages.
+run_stage dashboard scripts/test/dashboard.sh
 
 # The stages that only compute use the CPU time that the others leave.
 start_stage simulation scripts/isolate.sh raftsman-sim --seeds 10..300

@@ -24,6 +24,7 @@ pub mod schedule;
 pub mod steps;
 #[cfg(test)]
 mod tests;
+mod time_limit;
 pub mod workloads;
 pub mod writer;
 

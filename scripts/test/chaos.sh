@@ -8,9 +8,6 @@ set -euo pipefail
 use_clusters chaos
 reports=/tmp/raftsman-chaos
 
-# The trial build needs several times the optimized build's CPU time to start the controllers or a pod.
-slack=${CHAOS_SLACK:-1}
-
 # The schedules have one fault on each line.
 clock_fault='fault: clock-jump'
 
@@ -30,7 +27,7 @@ for schedule in every-class isolated-faults quorum-and-restore; do
   fi
 
   check "chaos: $schedule" raftsman-chaos --name chaos --replay "$file" --pause-factor $pause_factor \
-    --slack "$slack" --out "$reports/$schedule"
+    --slack "$CHAOS_SLACK" --out "$reports/$schedule"
   runs+=("$reports/$schedule")
 done
 check "chaos: every invariant is exercised" raftsman-chaos --require-coverage --summary "${runs[@]}"

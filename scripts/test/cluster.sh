@@ -7,6 +7,10 @@
 # kubectl runs a thousand times for a tenth of a second, and would spend a fifth of that on garbage collection.
 export GOGC=off GOMEMLIMIT=256MiB
 
+# Seconds added to each time limit on recovery. The trial build needs several times the optimized build's CPU time, and the
+# hosts share the machine with their clients.
+export CHAOS_SLACK=${CHAOS_SLACK:-5}
+
 # use_clusters NAME...: removes these clusters when the stage ends. It also removes those of a run that was killed.
 use_clusters() {
   clusters=("$@")

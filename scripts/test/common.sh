@@ -18,7 +18,7 @@ check() {
     echo "ok      $1"
     record 1 0
   else
-    echo "FAILED  $1"
+    echo "FAILED  $1" | tee -a "$STAGE_DIR/failures"
     record 0 1
   fi
 }

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Stage "lints": format, static checks, and the dashboard's sources.
+# Stage "lints": format and static checks.
 set -euo pipefail
 
 # shellcheck source=common.sh
@@ -25,12 +25,6 @@ if command -v cargo-deny >/dev/null; then
   check dependencies cargo-deny --locked check --hide-inclusion-graph licenses bans sources
 else
   skip "dependencies: cargo-deny is not installed"
-fi
-
-if command -v npm >/dev/null && node --eval 'process.exit(Number(process.versions.node.split(".")[0]) >= 20 ? 0 : 1)'; then
-  check dashboard scripts/dashboard.sh
-else
-  skip "dashboard: npm and Node.js 20 or later are required"
 fi
 
 check clippy cargo clippy --locked --profile trial --workspace --all-targets -- -D warnings

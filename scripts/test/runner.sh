@@ -36,9 +36,10 @@ end_run() {
   trap '' HUP INT TERM
   for group in "${running[@]}"; do kill -- "-$group" 2>/dev/null || true; done
   wait
-  rm -rf "$work"
 
   heading result
+  cat "$work"/*/failures 2>/dev/null || true
+  rm -rf "$work"
   if [ $status -ne 0 ]; then
     echo "The run ended early, which counts as a failure."
     failed=$((failed + 1))

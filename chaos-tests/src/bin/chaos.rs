@@ -71,7 +71,7 @@ struct Options {
     /// Multiply the API clients' pauses by this factor, so that the workloads do not saturate a small machine.
     #[arg(long, value_name = "N", default_value_t = 1, conflicts_with = "endurance")]
     pause_factor: u32,
-    /// Add this to the time limits on scheduling and replacing pods, which are set for the optimized build
+    /// Add this to the time limits on recovery from a fault, which are set for the optimized build
     #[arg(long, value_name = "SECONDS", default_value_t = 0, conflicts_with = "endurance")]
     slack: u32,
     /// Keep the cluster after the run; the report then links to its logs

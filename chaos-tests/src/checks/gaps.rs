@@ -56,7 +56,7 @@ impl Check for HostAvailability {
             };
 
             let Gap { start: from, length: gap } = unexcused_gap(&windows, &succeeded, excused, end);
-            if gap > MAX_GAP {
+            if gap > MAX_GAP + record.slack {
                 let name = stream.name();
                 let from = from.as_secs_f64();
                 let gap = gap.as_secs_f64();

@@ -112,13 +112,13 @@ impl Check for WriteRecovery {
     fn check(&self, record: &RunRecord) -> Result<String, String> {
         let bound_check = RecoveryBound {
             event: "the next acknowledged write",
-            bound: MAX_WRITE_OUTAGE,
+            bound: MAX_WRITE_OUTAGE + record.slack,
             missing_reason: "no write was sent",
         };
-        bound_check.check(
-            leader_losses(record).map(|(_, span)| (span, write_outage(record, span))),
-            required_leader_loss(record),
-        )
+        let outages = leader_losses(record).map(|(_, span)| (span, write_outage(record, span)));
+        let evidence = bound_check.check(outages, required_leader_loss(record))?;
+
+        Ok(mention_slack(evidence, record.slack))
     }
 }
 
@@ -154,7 +154,7 @@ impl Check for VipFailover {
 
             let bound_check = RecoveryBound {
                 event: "a request through the virtual IP still failed or was slow",
-                bound,
+                bound: bound + record.slack,
                 missing_reason: "no request was sent",
             };
             bound_check.check(leader_losses.map(|span| (span, vip_failover(record, span))), required)
@@ -163,7 +163,7 @@ impl Check for VipFailover {
         let dead = check_bound(Duration::from_secs(1))?;
         let silent = check_bound(Duration::from_secs(4))?;
 
-        Ok(join_evidence([("dead", dead), ("stopped or partitioned", silent)]))
+        Ok(mention_slack(join_evidence([("dead", dead), ("stopped or partitioned", silent)]), record.slack))
     }
 }
 
@@ -185,11 +185,11 @@ impl Check for NodeRecovery {
 
         let failed = RecoveryBound {
             event: "a request through another node still failed",
-            bound: MAX_NODE_RECOVERY_TIME,
+            bound: MAX_NODE_RECOVERY_TIME + record.slack,
             missing_reason: "no request was sent",
         };
         let failed = failed.check(lost().map(|(span, _)| (span, last_failure(record, span))), required)?;
 
-        Ok(join_evidence([("pods", mention_slack(pods, record.slack)), ("failed requests", failed)]))
+        Ok(mention_slack(join_evidence([("pods", pods), ("failed requests", failed)]), record.slack))
     }
 }

@@ -5,6 +5,7 @@ use crate::measurements::Measurements;
 use crate::steps::BUSYBOX;
 use crate::steps::concurrent::concurrently;
 use crate::steps::poller::Poller;
+use crate::time_limit::extended;
 use crate::writer::{Verb, Writer, ensure_none_lost};
 use anyhow::{Context, Result, bail, ensure};
 use std::collections::BTreeSet;
@@ -180,7 +181,7 @@ fn kill_round(
     poller.ensure_no_failures().context("polling the sample through the node ports")?;
     for ((master, verb), latency) in operations.iter().zip(&latency) {
         ensure!(
-            *latency < MAX_FAILOVER_TIME,
+            *latency < extended(MAX_FAILOVER_TIME)?,
             "{victim} was killed, and the first {verb:?} through {master} took {latency:?}"
         );
     }

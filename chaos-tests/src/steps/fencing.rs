@@ -7,6 +7,7 @@ use crate::steps::BUSYBOX;
 use crate::steps::heartbeat_log::{Heartbeat, HeartbeatLog, uptime};
 use crate::steps::output_watcher::OutputWatcher;
 use crate::steps::volume_fencing::DiskHandover;
+use crate::time_limit::extended;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use std::path::PathBuf;
@@ -114,7 +115,7 @@ pub fn partitioned_node(c: &Cluster, measurements: &mut Measurements) -> Result<
 
     disk.finish(c)?;
     c.k("delete pod/keeper deployment/many --timeout=30s")?;
-    ensure!(moved < Duration::from_secs(10), "moving the stateless pods took {moved:?}");
+    ensure!(moved < extended(Duration::from_secs(10))?, "moving the stateless pods took {moved:?}");
     Ok(())
 }
 

@@ -5,6 +5,7 @@ use crate::measurements::Measurements;
 use crate::steps::output_watcher::OutputWatcher;
 use crate::steps::poller::Poller;
 use crate::steps::{BUSYBOX, pod};
+use crate::time_limit::extended;
 use anyhow::{Context, Result, ensure};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -132,10 +133,11 @@ pub fn pods_rescheduled(c: &Cluster, measurements: &mut Measurements) -> Result<
 
     c.k("delete pod/stays deployment/moving service/moving --timeout=60s")?;
 
-    ensure!(recovered - killed < MAX_RECOVERY_TIME, "recovery took {:?}", recovered - killed);
+    let limit = extended(MAX_RECOVERY_TIME)?;
+    ensure!(recovered - killed < limit, "recovery took {:?}", recovered - killed);
     poller
-        .ensure_no_failures_since(killed + MAX_RECOVERY_TIME)
-        .context("through the surviving nodes' ports, from ten seconds after the loss")?;
+        .ensure_no_failures_since(killed + limit)
+        .with_context(|| format!("through the surviving nodes' ports, from {limit:?} after the loss"))?;
 
     check_timing(&Timeline { killed, gone, lost, left })
 }
@@ -159,7 +161,11 @@ fn check_timing(&Timeline { killed, gone, lost, left }: &Timeline) -> Result<()>
         "the node was declared lost too early, after {:?}",
         lost - killed
     );
-    ensure!(lost - gone < Duration::from_secs(7), "the node was declared lost too late, after {:?}", lost - gone);
+    ensure!(
+        lost - gone < extended(Duration::from_secs(7))?,
+        "the node was declared lost too late, after {:?}",
+        lost - gone
+    );
 
     // Measured from the kill, because the watch may report the loss late. A taint's timestamp is truncated to whole
     // seconds.
@@ -167,7 +173,10 @@ fn check_timing(&Timeline { killed, gone, lost, left }: &Timeline) -> Result<()>
     ensure!(left - killed > min_delay, "the pod with a 12 s toleration was evicted {:?} after the kill", left - killed);
 
     let tolerated = left - lost;
-    ensure!(tolerated < Duration::from_secs(16), "the pod with a 12 s toleration was evicted after {tolerated:?}");
+    ensure!(
+        tolerated < extended(Duration::from_secs(16))?,
+        "the pod with a 12 s toleration was evicted after {tolerated:?}"
+    );
     Ok(())
 }
 

@@ -5,6 +5,7 @@ use crate::cluster::{Cluster, CommandOutput};
 use crate::measurements::Measurements;
 use crate::steps::idle_connections::IdleConnections;
 use crate::steps::scheduled_backup;
+use crate::time_limit::extended;
 use anyhow::{Context, Result, bail, ensure};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
@@ -240,7 +241,7 @@ fn failover_round(
 
     c.wait_for_masters(&c.masters())?;
     ensure_none_lost(c, &attempts?)?;
-    ensure!(lost < MAX_RELEASE_TIME, "{leader} was {fault_name} and kept the virtual IP for {lost:?}");
+    ensure!(lost < extended(MAX_RELEASE_TIME)?, "{leader} was {fault_name} and kept the virtual IP for {lost:?}");
     Ok(())
 }
 

@@ -440,7 +440,7 @@ pub struct RunRecord {
     pub must_move: bool,
     /// Faults for which recovery times must have been measured.
     pub isolated_faults: Vec<IsolatedFault>,
-    /// Extends the time limits on creating and starting pods, which depend on the build and the CPU.
+    /// Extends the time limits on recovery from a fault, which depend on the build and the CPU.
     pub slack: Duration,
     pub recovery_checks: Vec<RecoveryResult>,
     /// When everything was healed.

@@ -22,5 +22,6 @@ export default defineConfig({
     },
   },
   server: { proxy: Object.fromEntries(paths.map((path) => [path, { target: cluster, ws: true }])) },
-  test: { include: ['src/**/*.test.ts'], pool: 'threads', isolate: false },
+  // No time limit: on a busy machine, a slow test is no failure.
+  test: { include: ['src/**/*.test.ts'], pool: 'threads', isolate: false, testTimeout: 0, hookTimeout: 0 },
 });

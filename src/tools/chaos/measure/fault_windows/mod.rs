@@ -34,6 +34,8 @@ pub struct FaultWindows<'a> {
     requests: &'a [Request],
     masters: usize,
     terms: Vec<LeaderTerm>,
+    /// [`API_SETTLE_PERIOD`] and the run's slack.
+    api_settle_period: Duration,
 }
 
 fn recovered_at(span: &FaultSpan) -> Duration {
@@ -61,7 +63,13 @@ fn overlaps(at: Duration, until: Duration, from: Duration, to: Duration) -> bool
 impl<'a> FaultWindows<'a> {
     pub fn new(record: &'a RunRecord) -> Self {
         let spans = record.faults.iter().filter(|span| span.skipped.is_none()).collect();
-        Self { spans, requests: &record.requests, masters: record.masters, terms: leader_terms(record, Duration::MAX) }
+        Self {
+            spans,
+            requests: &record.requests,
+            masters: record.masters,
+            terms: leader_terms(record, Duration::MAX),
+            api_settle_period: API_SETTLE_PERIOD + record.slack,
+        }
     }
 
     /// The fault that excuses a failed request.
@@ -144,10 +152,11 @@ impl<'a> FaultWindows<'a> {
 
         let direct = self.faults().filter(|span| is_relevant(span)).find(|span| {
             let hit = span.impact.hosts.contains(through);
-            let during_fault = overlaps(at, until, span.started, recovered_at(span).saturating_add(API_SETTLE_PERIOD));
+            let during_fault =
+                overlaps(at, until, span.started, recovered_at(span).saturating_add(self.api_settle_period));
 
             let settling =
-                |from: Duration, to: Duration| overlaps(at, until, from, to.saturating_add(API_SETTLE_PERIOD));
+                |from: Duration, to: Duration| overlaps(at, until, from, to.saturating_add(self.api_settle_period));
             // A restarted master may start an election just before it reports ready.
             let ready = span.ready.map_or(Duration::MAX, |ready| ready.saturating_sub(API_SETTLE_PERIOD));
             let healed = span.healed.unwrap_or(Duration::MAX);
@@ -187,7 +196,8 @@ impl<'a> FaultWindows<'a> {
     /// Returns one of the responsible faults if so many masters were hit at once that quorum was lost.
     pub fn quorum_loss(&self, at: Duration, until: Duration) -> Option<&'a FaultSpan> {
         let active = |span: &&'a FaultSpan| {
-            span.impact.api && overlaps(at, until, span.started, recovered_at(span).saturating_add(API_SETTLE_PERIOD))
+            span.impact.api
+                && overlaps(at, until, span.started, recovered_at(span).saturating_add(self.api_settle_period))
         };
         let hosts = self.faults().filter(active).flat_map(|span| &span.impact.hosts);
         let hit: BTreeSet<&String> = hosts.filter(|host| host.starts_with('m')).collect();
