@@ -1,6 +1,7 @@
 //! Chooses what a fault hits. Pure.
 
 use super::budgets::violation;
+use super::coverage::Coverage;
 use super::inventory::{OwnedPod, ROLLING_KINDS};
 use super::kinds::FaultKind;
 use super::reference::Reference;
@@ -9,6 +10,7 @@ use super::zones::Zone;
 use crate::record::FaultImpact;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use std::cmp::Reverse;
 
 #[derive(Debug, Clone)]
 pub enum FaultTarget {
@@ -193,16 +195,38 @@ impl Snapshot {
 }
 
 /// The first candidate without an objection from the step's `pick` on, otherwise the picked one.
-pub fn choose(mut candidates: Vec<Candidate>, step: &Step) -> Option<Candidate> {
+///
+/// With `coverage`, those that hit the most untested workloads come first.
+pub fn choose(mut candidates: Vec<Candidate>, step: &Step, coverage: Option<&Coverage>) -> Option<Candidate> {
     let picked = step.pick.unwrap_or_default().checked_rem(candidates.len())?;
     candidates.rotate_left(picked);
-    candidates.into_iter().min_by_key(|candidate| candidate.objection.is_some())
+
+    let untested = |candidate: &Candidate| coverage.map(|coverage| coverage.untested_among(&candidate.pods));
+    candidates.into_iter().min_by_key(|candidate| (candidate.objection.is_some(), Reverse(untested(candidate))))
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::explain::InjectedFault;
     use super::super::inventory::test_pod;
     use super::*;
+    use crate::record::FaultSpan;
+
+    #[test]
+    fn generated_faults_prefer_an_untested_workload() {
+        let pods = vec![test_pod("web", "a", "n1"), test_pod("web", "b", "n2"), test_pod("db", "c", "n2")];
+        let snapshot = Snapshot { pods: pods.clone(), targets: pods.clone(), ..Snapshot::default() };
+        let step = Step::default();
+        let chosen = |coverage: Option<&Coverage>| {
+            choose(snapshot.candidates(&step, &Topology::default()), &step, coverage).unwrap().describe(&step)
+        };
+
+        let mut coverage = Coverage::new(&pods);
+        coverage.add(&InjectedFault { kind: step.fault, span: FaultSpan::default(), pods: pods[..1].to_vec() });
+
+        assert_eq!(chosen(None), "pod shop/a killed");
+        assert_eq!(chosen(Some(&coverage)), "pod shop/c killed");
+    }
 
     #[test]
     fn faults_aim_only_at_targets() {
@@ -219,7 +243,7 @@ mod tests {
             (FaultKind::PowerCut, "pod a has no volume on a disk"),
         ] {
             let step = Step { fault, pick: Some(2), ..Step::default() };
-            let chosen = choose(snapshot.candidates(&step, &topology), &step).unwrap();
+            let chosen = choose(snapshot.candidates(&step, &topology), &step, None).unwrap();
             assert_eq!(chosen.objection.clone().unwrap_or(chosen.describe(&step)), expected);
         }
     }

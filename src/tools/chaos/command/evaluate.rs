@@ -1,6 +1,6 @@
 //! Evaluates whether the application survived a chaos run. Pure.
 
-use super::explain::InjectedFault;
+use super::explain::{Evidence, InjectedFault};
 use super::scenario::Limits;
 use super::step::Time;
 use super::writes::AcknowledgedWrite;
@@ -35,8 +35,8 @@ pub fn check_hits(faults: &[InjectedFault]) -> Option<CheckResult> {
     Some(CheckResult { name: "faults hit the targets".to_owned(), outcome })
 }
 
-/// Lists every lost write, with consecutive IDs as a range.
-pub fn check_lost_writes(acknowledged: usize, lost: &[AcknowledgedWrite]) -> CheckResult {
+/// Lists every lost write, with consecutive IDs as a range, and the faults that could have taken them.
+pub fn check_lost_writes(acknowledged: usize, lost: &[AcknowledgedWrite], faults: &[InjectedFault]) -> CheckResult {
     let describe = |range: &[AcknowledgedWrite]| match range {
         [first, .., last] => {
             format!("{} to {} ({:.1} s to {:.1} s)", first.id, last.id, first.at_seconds, last.at_seconds)
@@ -44,18 +44,38 @@ pub fn check_lost_writes(acknowledged: usize, lost: &[AcknowledgedWrite]) -> Che
         [only] => format!("{} ({:.1} s)", only.id, only.at_seconds),
         [] => String::new(),
     };
-    let ranges: Vec<String> = lost.chunk_by(|previous, next| previous.id + 1 == next.id).map(describe).collect();
+    let with_fault = |range: &[AcknowledgedWrite]| {
+        let at = range.last().map_or(0.0, |write| write.at_seconds);
+        let mut later = faults.iter().filter(|fault| fault.span.recovered_at().as_secs_f64() >= at);
+
+        match later.find(|fault| !fault.pods.is_empty()) {
+            Some(InjectedFault { span, .. }) => {
+                format!("{}, acknowledged before the end of {}: {}", describe(range), span.name(), span.description)
+            }
+            None => format!("{}, unexplained: no fault hit a target afterwards", describe(range)),
+        }
+    };
+    let ranges: Vec<String> = lost.chunk_by(|previous, next| previous.id + 1 == next.id).map(with_fault).collect();
 
     let outcome = match lost.len() {
         0 => Ok(format!("{acknowledged} writes")),
-        count => Err(format!("{count} of {acknowledged} lost: {}", ranges.join(", "))),
+        count => Err(format!("{count} of {acknowledged} lost: {}", ranges.join("; "))),
     };
-    CheckResult { name: "no acknowledged write is lost".to_owned(), outcome }
+    CheckResult { name: "acknowledged writes are kept".to_owned(), outcome }
 }
 
 /// Checks one probe against each limit.
-pub fn check_probe(name: &str, requests: &[Request], outages: &[Outage], limits: &Limits) -> Vec<CheckResult> {
-    let mut checks = vec![check_availability(name, requests, limits.answered_percent())];
+pub fn check_probe(
+    name: &str,
+    requests: &[Request],
+    outages: &[Outage],
+    evidence: &Evidence,
+    limits: &Limits,
+) -> Vec<CheckResult> {
+    // In a short run, the default percentage would forbid the outage that the user allows.
+    let allows_outages = limits.outage.is_some() && limits.answered.is_none();
+    let allowed = if allows_outages { evidence.longest_of_each_fault(outages) } else { Vec::new() };
+    let mut checks = vec![check_availability(name, requests, &allowed, limits.answered_percent())];
 
     if let Some(limit) = limits.outage {
         let longest = outages.iter().map(|outage| outage.seconds).fold(0.0, f64::max);
@@ -79,11 +99,15 @@ fn check_time(name: String, measurement: &str, seconds: f64, limit: Time) -> Che
     CheckResult { name, outcome: if seconds <= allowed { Ok(summary) } else { Err(summary) } }
 }
 
-fn check_availability(name: &str, requests: &[Request], percent: f64) -> CheckResult {
-    let succeeded = requests.iter().filter(|request| request.error.is_none()).count();
-    let availability = 100.0 * succeeded as f64 / requests.len().max(1) as f64;
+fn check_availability(name: &str, requests: &[Request], allowed: &[&Outage], percent: f64) -> CheckResult {
+    let is_counted = |request: &&Request| !allowed.iter().any(|outage| outage.contains(request.at));
+    let counted = requests.iter().filter(is_counted).count();
+    let succeeded = requests.iter().filter(is_counted).filter(|request| request.error.is_none()).count();
+
+    let availability = 100.0 * succeeded as f64 / counted.max(1) as f64;
+    let scope = if allowed.is_empty() { "" } else { " outside one outage for each fault" };
     let summary =
-        format!("{succeeded} of {} requests, {availability:.2} %; at least {percent} % required", requests.len());
+        format!("{succeeded} of {counted} requests{scope}, {availability:.2} %; at least {percent} % required");
     let outcome = if availability >= percent { Ok(summary) } else { Err(summary) };
     CheckResult { name: format!("{name} is available"), outcome }
 }
@@ -107,7 +131,6 @@ fn check_faults(record: &RunRecord) -> Result<String, String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::explain::Evidence;
     use super::super::inventory::test_pod;
     use super::super::kinds::FaultKind;
     use super::*;
@@ -129,7 +152,7 @@ mod tests {
     }
 
     fn passes(record: &RunRecord) -> bool {
-        let probe = check_probe("shop", &record.requests, &[], &Limits::default());
+        let probe = check_probe("shop", &record.requests, &[], &Evidence::default(), &Limits::default());
         check_run(record).iter().chain(&probe).all(|check| check.outcome.is_ok())
     }
 
@@ -157,10 +180,45 @@ mod tests {
                 "shop",
                 &requests,
                 &outages,
-                &Limits { outage: limit, latency: limit, ..Limits::default() },
+                &Evidence::default(),
+                &Limits { answered: Some(0.0), outage: limit, latency: limit, ..Limits::default() },
             );
             assert_eq!(checks.iter().filter(|check| check.outcome.is_err()).count(), failures);
         }
+    }
+
+    #[test]
+    fn outage_limit_allows_one_outage_for_each_fault() {
+        let is_available = |fails: fn(u64) -> bool| {
+            let mut requests = record(40, 0).requests;
+            for (request, second) in requests.iter_mut().zip(0..) {
+                request.at = Duration::from_secs(second);
+                request.error = fails(second).then(|| RequestError::from_message("refused"));
+            }
+
+            let span = FaultSpan { healed: Some(Duration::from_secs(10)), ..FaultSpan::default() };
+            let faults = vec![InjectedFault { kind: FaultKind::NodeLoss, span, pods: Vec::new() }];
+            let evidence = Evidence { faults, ..Evidence::default() };
+            let limits = Limits { outage: Some(Time(Duration::from_secs(8))), ..Limits::default() };
+
+            check_probe("shop", &requests, &evidence.outages(&requests), &evidence, &limits)[0].outcome.is_ok()
+        };
+
+        assert!(is_available(|second| (2..9).contains(&second)));
+        assert!(!is_available(|second| second % 4 == 1), "a quarter of the requests fail");
+        assert!(!is_available(|second| second == 35), "no fault explains it");
+    }
+
+    #[test]
+    fn lost_writes_name_the_next_fault() {
+        let span =
+            FaultSpan { kind: "power-cut".to_owned(), healed: Some(Duration::from_secs(5)), ..FaultSpan::default() };
+        let faults = [InjectedFault { kind: FaultKind::PowerCut, span, pods: vec![test_pod("db", "a", "n1")] }];
+        let lost = [(1, 4.0), (9, 6.0)].map(|(id, at_seconds)| AcknowledgedWrite { id, at_seconds });
+
+        let detail = check_lost_writes(10, &lost, &faults).outcome.unwrap_err();
+        assert!(detail.contains("1 (4.0 s), acknowledged before the end of power-cut"), "{detail}");
+        assert!(detail.contains("9 (6.0 s), unexplained"), "{detail}");
     }
 
     #[test]

@@ -4,6 +4,7 @@ use super::budgets::covers;
 use super::explain::{Evidence, PodSample};
 use super::injector::FaultInjector;
 use super::inventory::{OwnedPod, elements, pods_path, text};
+use super::kinds::FaultKind;
 use raftsman_api::volumes::LOCAL_PATH;
 use raftsman_client::connect::Cluster;
 use serde_json::Value;
@@ -62,7 +63,7 @@ async fn watch_pods(injector: &FaultInjector, start: Instant, samples: &PodSampl
     Ok(())
 }
 
-/// Adds the budgets and volumes of the pods that were hit, and waits to see how those that got SIGTERM end.
+/// Adds the budgets, volumes and strategies of the pods that were hit, and waits to see how those that got SIGTERM end.
 pub async fn complete(injector: &FaultInjector, evidence: &mut Evidence, samples: &PodSamples) {
     let budgets = injector.budgets(injector.application.namespace()).await;
     for pod in evidence.faults.iter().flat_map(|fault| &fault.pods) {
@@ -73,6 +74,14 @@ pub async fn complete(injector: &FaultInjector, evidence: &mut Evidence, samples
         }
         if has_local_volume(&injector.testbed.api, pod).await.unwrap_or_default() {
             evidence.with_local_volume.insert(pod.workload());
+        }
+    }
+
+    let restarts = evidence.faults.iter().filter(|fault| fault.kind == FaultKind::RollingRestart);
+    for workload in restarts.filter_map(|fault| Some(fault.pods.first()?.workload())) {
+        let object = injector.inventory.read(&workload).await.unwrap_or_default();
+        if object["spec"]["strategy"]["type"] == "Recreate" {
+            evidence.with_recreate_strategy.insert(workload);
         }
     }
 

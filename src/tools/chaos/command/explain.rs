@@ -3,6 +3,7 @@
 use super::inventory::{OwnedPod, elements};
 use super::kinds::FaultKind;
 use super::reference::Reference;
+use crate::measure::fault_windows::{API_SETTLE_PERIOD, POD_SETTLE_PERIOD};
 use crate::record::{FaultSpan, Request};
 use crate::report::{Cause, Outage, Phase};
 use std::collections::BTreeSet;
@@ -52,6 +53,8 @@ pub struct Evidence {
     pub without_budget: BTreeSet<Reference>,
     /// Workloads with a volume that only one node can mount.
     pub with_local_volume: BTreeSet<Reference>,
+    /// Deployments that stop all pods before they start new ones.
+    pub with_recreate_strategy: BTreeSet<Reference>,
 }
 
 impl Evidence {
@@ -69,21 +72,61 @@ impl Evidence {
         // A request that hangs and then succeeds ends the outage only with its response.
         let first_response = |since: Duration| {
             let succeeded = requests.iter().filter(|request| request.at >= since && request.error.is_none());
-            succeeded.map(Request::end).min().unwrap_or(since)
+            succeeded.map(Request::end).min()
         };
-        periods.into_iter().map(|(first, end)| self.explain(first, first_response(end))).collect()
+        periods.into_iter().map(|(first, last)| self.explain(first, last, first_response(last))).collect()
     }
 
-    fn explain(&self, first: &Request, end: Duration) -> Outage {
+    /// For each fault, the longest outage in its window that no earlier fault has claimed.
+    pub fn longest_of_each_fault<'a>(&self, outages: &'a [Outage]) -> Vec<&'a Outage> {
+        let mut claimed: Vec<&Outage> = Vec::new();
+
+        for fault in self.faults.iter().filter(|fault| fault.span.skipped.is_none()) {
+            let from = fault.span.started.as_secs_f64();
+            let until = self.window_end(fault).as_secs_f64();
+            let within = outages.iter().filter(|outage| from <= outage.end_seconds() && outage.start_seconds <= until);
+
+            let longest =
+                within.filter(|outage| !claimed.contains(outage)).max_by(|a, b| a.seconds.total_cmp(&b.seconds));
+            claimed.extend(longest);
+        }
+        claimed
+    }
+
+    /// The last moment at which a fault can begin an outage: shortly after it has ended and its pods are ready again.
+    fn window_end(&self, fault: &InjectedFault) -> Duration {
+        let recoveries = fault.pods.iter().filter_map(|pod| self.milestones(pod, fault.span.started));
+        let recovered = recoveries.map(|recovery| recovery.ready).fold(fault.span.recovered_at(), Duration::max);
+        let hits_only_api = fault.span.impact.api && !fault.span.impact.pods;
+
+        recovered.saturating_add(if hits_only_api { API_SETTLE_PERIOD } else { POD_SETTLE_PERIOD })
+    }
+
+    /// Whether the probe had a response while none of the workload's containers ran, so that it does not need them.
+    fn responded_without(&self, fault: &InjectedFault, pod: &OwnedPod, response: Option<Duration>) -> bool {
+        let is_only_replica = self.replicas(&pod.workload(), fault.span.started).len() == 1;
+        let recovery =
+            self.milestones(pod, fault.span.started).filter(|_| is_only_replica && !fault.kind.is_graceful());
+
+        recovery
+            .zip(response)
+            .is_some_and(|(recovery, response)| recovery.detected < response && response + MERGE_GAP < recovery.started)
+    }
+
+    /// `response` is the first one after the failures, which end at `last`.
+    fn explain(&self, first: &Request, last: Duration, response: Option<Duration>) -> Outage {
+        let end = response.unwrap_or(last);
         let mut faults: Vec<&InjectedFault> = self.faults.iter().filter(|fault| fault.span.skipped.is_none()).collect();
         faults.retain(|fault| fault.span.started <= end.max(first.end()));
         // A fault that takes no time, such as a kill, has its effect after it has ended.
         let latest = faults.iter().map(|fault| fault.span.started).filter(|at| *at <= first.end()).max();
         faults.retain(|fault| fault.span.recovered_at() >= first.at || Some(fault.span.started) == latest);
+        faults.retain(|fault| first.at <= self.window_end(fault));
 
         let mut causes = Vec::new();
         for fault in &faults {
-            for cause in fault.pods.iter().flat_map(|pod| self.causes(fault, pod)) {
+            let suspects = fault.pods.iter().filter(|pod| !self.responded_without(fault, pod, response));
+            for cause in suspects.flat_map(|pod| self.causes(fault, pod)) {
                 if !causes.contains(&cause) {
                     causes.push(cause);
                 }
@@ -192,10 +235,23 @@ impl Evidence {
             causes.push(Cause { id, finding: format!("{workload} {finding}"), advice });
         };
 
-        // A Deployment starts the new pod before it stops the old one.
-        let surges = fault.kind == FaultKind::RollingRestart && workload.kind == "deployment";
-        if replicas.len() == 1 && !surges {
-            add("one-replica", "has one replica that is ready", "run at least two replicas");
+        // In a Deployment's rollout, the strategy decides, not the number of replicas.
+        let is_rollout = fault.kind == FaultKind::RollingRestart && workload.kind == "deployment";
+        if is_rollout && self.with_recreate_strategy.contains(&workload) {
+            let advice = match pod.may_hold_data() {
+                true => "keep it if two pods must not use the data at once, and roll out when an outage is acceptable",
+                false => "use the strategy RollingUpdate",
+            };
+            add("recreate-strategy", "has the strategy Recreate, which stops all pods before it starts one", advice);
+        }
+        if replicas.len() == 1 && !is_rollout {
+            let advice = match pod.may_hold_data() {
+                true => {
+                    "if it keeps data, use the application's own replication and failover: copies of the pod share no data"
+                }
+                false => "run at least two replicas",
+            };
+            add("one-replica", "has one replica that is ready", advice);
         }
         if hits_node && replicas.len() > 1 && replicas.iter().all(|node| *node == pod.node()) {
             let finding = format!("has all replicas on one node, {}", pod.node());
@@ -239,6 +295,77 @@ mod tests {
 
         let requests: Vec<Request> = (0..=12).map(request).collect();
         assert_eq!(Evidence::default().outages(&requests)[0].seconds, 12.0);
+    }
+
+    /// The outage of a probe that fails in these seconds, around one fault at 1 s.
+    fn outage(evidence: &Evidence, failing: std::ops::Range<u64>) -> Outage {
+        let request = |second: u64| Request {
+            stream: Stream::Probe,
+            through: "web".to_owned(),
+            keep_alive_client: None,
+            at: Duration::from_secs(second),
+            duration: Duration::ZERO,
+            error: failing.contains(&second).then(|| RequestError::from_message("refused")),
+        };
+
+        evidence.outages(&(0..60).map(request).collect::<Vec<_>>()).remove(0)
+    }
+
+    /// The fault takes the only replica down from 2 s to 20 s.
+    fn evidence_of(kind: FaultKind, pod: OwnedPod) -> Evidence {
+        let sample = |second, uid: &str, is_up: bool| PodSample {
+            at: Duration::from_secs(second),
+            uid: uid.to_owned(),
+            workload: pod.workload(),
+            started: is_up,
+            ready: is_up,
+            ..PodSample::default()
+        };
+        let samples = vec![sample(0, "a", true), sample(2, "a", false), sample(3, "b", false), sample(20, "b", true)];
+
+        let started = Duration::from_secs(1);
+        let span = FaultSpan { started, healed: Some(started), ..FaultSpan::default() };
+        Evidence { faults: vec![InjectedFault { kind, span, pods: vec![pod] }], samples, ..Evidence::default() }
+    }
+
+    #[test]
+    fn outage_long_after_a_fault_is_unexplained() {
+        let mut evidence = evidence_of(FaultKind::LeaderTransfer, test_pod("web", "a", "n1"));
+        evidence.faults[0].pods.clear();
+        evidence.faults[0].span.impact.api = true;
+
+        assert_eq!(outage(&evidence, 3..5).faults.len(), 1);
+        assert!(outage(&evidence, 29..31).faults.is_empty());
+    }
+
+    #[test]
+    fn workload_is_not_blamed_if_the_probe_responds_without_it() {
+        let evidence = evidence_of(FaultKind::NodeLoss, test_pod("db", "a", "n1"));
+
+        assert_eq!(outage(&evidence, 1..7).causes, []);
+        assert_eq!(outage(&evidence, 1..21).causes[0].id, "one-replica");
+        assert_eq!(outage(&evidence, 1..60).causes[0].id, "one-replica");
+    }
+
+    #[test]
+    fn advice_never_doubles_a_database() {
+        let advice = |image: &str| {
+            let mut pod = test_pod("app", "a", "n1");
+            pod.object["spec"]["containers"][0]["image"] = image.into();
+            outage(&evidence_of(FaultKind::PodKill, pod), 1..21).causes[0].advice
+        };
+
+        assert!(advice("nginx").contains("two replicas"));
+        assert!(!advice("docker.io/library/postgres:17").contains("replicas"));
+    }
+
+    #[test]
+    fn recreate_strategy_explains_an_outage_in_a_rollout() {
+        let pod = test_pod("web", "a", "n1");
+        let mut evidence = evidence_of(FaultKind::RollingRestart, pod.clone());
+        evidence.with_recreate_strategy.insert(pod.workload());
+
+        assert_eq!(outage(&evidence, 1..21).causes[0].id, "recreate-strategy");
     }
 
     #[test]

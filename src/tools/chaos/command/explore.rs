@@ -1,5 +1,6 @@
 //! `raftsman chaos explore`: runs trials until one fails, shrinks it, and writes it as a scenario.
 
+use super::coverage::Coverage;
 use super::hosts::HostAccess;
 use super::kinds::FaultKind;
 use super::maintenance;
@@ -11,7 +12,7 @@ use super::search::{Search, reductions};
 use super::session::{Session, dry_run};
 use super::step::Step;
 use super::testbed::Testbed;
-use super::trial::{self, RECOVERY_TIMEOUT, TrialResult};
+use super::trial::{self, Aim, RECOVERY_TIMEOUT, TrialResult};
 use crate::measure::{CheckResult, NOT_EXERCISED};
 use anyhow::{Context, bail, ensure};
 use clap::ValueEnum;
@@ -42,10 +43,11 @@ pub(super) async fn run(flags: &ClusterFlags, options: &ExploreOptions) -> anyho
     let allowed_outage = scenario.limits.outage.unwrap_or_default().0;
     let lasting = options.lasting.unwrap_or(DEFAULT_LASTING.max(allowed_outage + OUTAGE_MARGIN));
     let session = Session::start(testbed, scenario, &kinds).await?;
-    let search = Search::new(&kinds, &session.injector.target_pods().await?, lasting);
+    let search = Search::new(&kinds, &session.targets, lasting);
 
     let seed = test.choose_seed();
-    let mut explorer = Explorer { session: &session, options, log: TrialLog::default(), aborted: None };
+    let log = TrialLog { coverage: Coverage::new(&session.targets), ..TrialLog::default() };
+    let mut explorer = Explorer { session: &session, options, log, aborted: None };
     let (mut result, failing) = match explorer.search(&search, seed).await {
         Ok(outcome) => outcome,
         Err(error) => {
@@ -60,16 +62,24 @@ pub(super) async fn run(flags: &ClusterFlags, options: &ExploreOptions) -> anyho
 
     let mut saved = None;
     if let Some(mut faults) = failing {
-        if let Err(error) = explorer.shrink(&mut faults, &mut result).await {
-            explorer.log.note(format!("shrinking stopped early: {}", error_chain(error.as_ref())));
-        }
-        explorer.log.note(format!("the smallest schedule found to fail: {}", describe(&faults)));
+        let note = match explorer.shrink(&mut faults, &mut result).await {
+            Ok(()) => format!("the smallest schedule found to fail: {}", describe(&faults)),
+            Err(error) => format!(
+                "shrinking stopped early: {}. A trial failed during {}, which need not be the cause",
+                error_chain(error.as_ref()),
+                describe(&faults)
+            ),
+        };
+        explorer.log.note(note);
+
         Scenario { faults, ..session.scenario.clone() }.write(&options.save).context("--save")?;
         saved = Some(options.save.as_path());
     }
 
-    result.record.notes = explorer.log.notes;
-    Results { command: "explore", seed: Some(seed), result, trials: explorer.log.trials, scenario: saved }.publish(test)
+    let TrialLog { notes, trials, coverage, missed, .. } = explorer.log;
+    result.record.notes = notes;
+
+    Results { command: "explore", seed: Some(seed), result, coverage, missed, trials, scenario: saved }.publish(test)
 }
 
 fn check_options(options: &ExploreOptions) -> anyhow::Result<()> {
@@ -103,6 +113,9 @@ struct TrialLog {
     trials: usize,
     notes: Vec<String>,
     hit_targets: bool,
+    coverage: Coverage,
+    /// The requested faults that a search without a finding never ran.
+    missed: Vec<String>,
     /// The names of the faults that were injected.
     injected: BTreeSet<String>,
     /// Why a fault was last skipped or refused, by its name.
@@ -117,7 +130,10 @@ impl TrialLog {
 
     fn add(&mut self, steps: &[Step], result: &TrialResult) {
         self.trials += 1;
-        self.hit_targets |= result.hit_targets;
+        for fault in &result.faults {
+            self.hit_targets |= !fault.pods.is_empty();
+            self.coverage.add(fault);
+        }
 
         let mut verdict = "passed".to_owned();
         for span in &result.record.faults {
@@ -147,7 +163,7 @@ struct Explorer<'a> {
 impl Explorer<'_> {
     /// Fails if no further trial can run. A check that fails without faults must not be blamed on one.
     async fn run_trial(&mut self, steps: &[Step]) -> anyhow::Result<TrialResult> {
-        let result = trial::run(self.session, steps, None).await?;
+        let result = trial::run(self.session, steps, None, Aim::Exact).await?;
         let unrecovered = result.record.recovery_checks.iter().find(|check| check.after.is_none());
         let broken_baseline = result.failed_checks().next().filter(|_| steps.is_empty());
 
@@ -201,7 +217,7 @@ impl Explorer<'_> {
         }
 
         self.log.note("no trial failed; the report shows the one with the most failed requests".to_owned());
-        worst.run_checks = self.coverage(&search.kinds);
+        worst.run_checks = self.check_search(&search.kinds);
         Ok((worst, None))
     }
 
@@ -250,8 +266,8 @@ impl Explorer<'_> {
     }
 
     /// What a search without a finding has shown, and what it has not.
-    fn coverage(&self, kinds: &[FaultKind]) -> Vec<CheckResult> {
-        let log = &self.log;
+    fn check_search(&mut self, kinds: &[FaultKind]) -> Vec<CheckResult> {
+        let log = &mut self.log;
         let mut checks = Vec::new();
         if kinds.iter().any(|kind| kind.is_aimed()) {
             let outcome = log.hit_targets.then(|| format!("{} trials", log.trials));
@@ -259,19 +275,14 @@ impl Explorer<'_> {
             checks.push(CheckResult { name: "faults hit the targets".to_owned(), outcome });
         }
 
-        let mut untried = Vec::new();
-        for name in kinds.iter().map(|kind| kind.flag_name()).filter(|name| !log.injected.contains(name)) {
-            let Some(reason) = log.refusals.get(&name) else {
-                untried.push(name);
-                continue;
-            };
-            let is_requested = !self.options.test.fault.is_empty();
-            let outcome = if is_requested { Err(reason.clone()) } else { Ok(format!("{NOT_EXERCISED}: {reason}")) };
-            checks.push(CheckResult { name: format!("{name} was injected"), outcome });
-        }
+        let untried = kinds.iter().map(|kind| kind.flag_name()).filter(|name| !log.injected.contains(name));
+        let reason = |name: &str| log.refusals.get(name).map_or("no time or no target", String::as_str);
+        let untried: Vec<String> = untried.map(|name| format!("{name}: {}", reason(&name))).collect();
 
-        if !untried.is_empty() {
-            let outcome = Ok(format!("{NOT_EXERCISED}: no time or no target for {}", untried.join(", ")));
+        if !self.options.test.fault.is_empty() {
+            log.missed = untried;
+        } else if !untried.is_empty() {
+            let outcome = Ok(format!("{NOT_EXERCISED}: {}", untried.join("; ")));
             checks.push(CheckResult { name: "every fault was tried".to_owned(), outcome });
         }
         checks

@@ -3,6 +3,7 @@
 use super::agent::AgentFault;
 use super::aim::{Candidate, FaultTarget, Snapshot, choose};
 use super::application::Application;
+use super::coverage::Coverage;
 use super::explain::InjectedFault;
 use super::hosts::{ActiveFault, HostAccess};
 use super::interrupt::Interrupt;
@@ -81,15 +82,16 @@ impl FaultInjector {
         Ok(snapshot.candidates(step, &self.testbed.topology))
     }
 
-    /// Injects one fault, and reverts it after its duration or an interrupt.
+    /// Injects one fault, and reverts it after its duration or an interrupt. See [`choose`] for `coverage`.
     pub async fn run(
         &self,
         step: &Step,
         leader: Option<String>,
+        coverage: Option<&Coverage>,
         start: Instant,
         interrupt: &Interrupt,
     ) -> InjectedFault {
-        let chosen = self.candidates(step, leader.clone()).await.map(|candidates| choose(candidates, step));
+        let chosen = self.candidates(step, leader.clone()).await.map(|candidates| choose(candidates, step, coverage));
 
         let name = step.fault.flag_name();
         let now = start.elapsed();

@@ -13,6 +13,10 @@ use std::sync::{Mutex, PoisonError};
 /// The kinds that replace their pods when their template changes.
 pub const ROLLING_KINDS: [&str; 3] = ["deployment", "statefulset", "daemonset"];
 
+/// Beginnings of the names of images that keep data even without a volume.
+const DATABASE_IMAGES: [&str; 9] =
+    ["cassandra", "elasticsearch", "etcd", "mariadb", "mongo", "mysql", "postgres", "redis", "valkey"];
+
 /// The elements of a JSON array; none if it is absent.
 pub fn elements(value: &Value) -> &[Value] {
     value.as_array().map(Vec::as_slice).unwrap_or_default()
@@ -100,6 +104,18 @@ impl OwnedPod {
 
     pub fn has_disk(&self) -> bool {
         has_disk(&self.object)
+    }
+
+    /// Whether a second replica might be a separate copy of the data. When in doubt, it might.
+    pub fn may_hold_data(&self) -> bool {
+        let spec = &self.object["spec"];
+        let mounts_host = elements(&spec["volumes"]).iter().any(|volume| volume["hostPath"].is_object());
+        let is_database = elements(&spec["containers"]).iter().any(|container| {
+            let name = text(&container["image"]).rsplit('/').next().unwrap_or_default();
+            DATABASE_IMAGES.iter().any(|database| name.starts_with(database))
+        });
+
+        self.has_disk() || mounts_host || is_database || self.workload().kind == "statefulset"
     }
 
     pub fn typed(&self) -> serde_json::Result<Pod> {

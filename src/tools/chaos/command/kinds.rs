@@ -128,6 +128,15 @@ pub struct ScheduleConfig {
 }
 
 impl ScheduleConfig {
+    /// How long a run must be to inject every kind once, and to aim a fault at each of so many workloads.
+    pub fn length_to_cover(&self, workloads: usize) -> Duration {
+        let aimed = self.kinds.iter().filter(|kind| kind.is_aimed()).count();
+        let rounds = if aimed == 0 { 1 } else { workloads.div_ceil(aimed).max(1) };
+        let faults = u32::try_from(rounds * self.kinds.len()).unwrap_or(u32::MAX);
+
+        (self.fault_duration + self.interval).saturating_mul(faults).saturating_add(WARMUP_PERIOD)
+    }
+
     /// Generates faults that never overlap, which an application should survive. Every kind occurs once before any
     /// repeats, in an order determined by the seed.
     pub fn schedule(&self, seed: u64) -> Vec<Step> {
@@ -173,6 +182,18 @@ mod tests {
         assert_eq!(steps.len(), 6);
         assert!(FaultKind::DEFAULT.iter().all(|kind| steps.iter().any(|step| step.fault == *kind)));
         assert!(steps.windows(2).all(|two| two[0].end() < two[1].start()));
+    }
+
+    #[test]
+    fn covering_run_has_a_fault_for_each_kind_and_workload() {
+        for workloads in 0..8 {
+            let mut config = config(&FaultKind::DEFAULT, 0);
+            config.length = config.length_to_cover(workloads);
+
+            let steps = config.schedule(workloads as u64);
+            assert!(steps.iter().filter(|step| step.fault.is_aimed()).count() >= workloads);
+            assert!(FaultKind::DEFAULT.iter().all(|kind| steps.iter().any(|step| step.fault == *kind)));
+        }
     }
 
     #[test]

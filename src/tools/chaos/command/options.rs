@@ -15,7 +15,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 pub struct RunOptions {
     #[command(flatten)]
     pub test: TestOptions,
-    /// Duration of the run [default: 3m, or until the application has recovered from the scenario's faults]
+    /// Duration of the run [default: 3m to 15m, enough to reach each workload; or until the application has recovered
+    /// from the scenario's faults]
     #[arg(long = "for", value_name = "TIME", value_parser = parse_duration)]
     pub length: Option<Duration>,
     /// Duration of each fault
@@ -73,7 +74,8 @@ pub struct TestOptions {
     /// Run the probes and commands of these flags in a pod of this object [default: on this machine]
     #[arg(long, value_name = "KIND/NAME")]
     from: Option<Reference>,
-    /// Minimum percentage of each probe's requests that must succeed [default: 99, or 0 with --max-outage]
+    /// Minimum percentage of each probe's requests that must succeed [default: 99; with --max-outage, of those outside
+    /// one outage for each fault]
     #[arg(long, value_name = "PERCENT", value_parser = percent)]
     answered: Option<f64>,
     /// Longest outage allowed

@@ -1,5 +1,6 @@
 //! Writes the result of a run: the terminal summary, the HTML report, JUnit and JSON.
 
+use super::coverage::{Coverage, check_requested};
 use super::options::TestOptions;
 use super::trial::TrialResult;
 use crate::measure::CheckResult;
@@ -12,6 +13,10 @@ use std::fs::OpenOptions;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::process::ExitCode;
+use std::time::Duration;
+
+/// The exit status if nothing failed, but a fault that the user asked for never ran.
+const EXIT_INCOMPLETE: u8 = 3;
 
 pub struct Results<'a> {
     /// The subcommand.
@@ -19,6 +24,9 @@ pub struct Results<'a> {
     /// `None` if a scenario listed the faults.
     pub seed: Option<u64>,
     pub result: TrialResult,
+    pub coverage: Coverage,
+    /// The requested faults that never ran, each with the reason.
+    pub missed: Vec<String>,
     pub trials: usize,
     /// The scenario file that was written.
     pub scenario: Option<&'a Path>,
@@ -27,11 +35,14 @@ pub struct Results<'a> {
 impl Results<'_> {
     pub fn publish(&self, options: &TestOptions) -> anyhow::Result<ExitCode> {
         let result = &self.result;
-        let checks = [result.checks.as_slice(), result.run_checks.as_slice()].concat();
+        let mut checks = [result.checks.clone(), result.run_checks.clone(), self.coverage.checks()].concat();
+        checks.extend(check_requested(&self.missed));
+
         let schedule = Schedule { scenario: self.command.to_owned(), seed: self.seed, seconds: 0, steps: Vec::new() };
         let mut model =
             ReportModel::new(&result.record, &schedule, &checks, rerun_command(std::env::args(), self.seed));
         model.outages = &result.outages;
+        model.lost_writes = result.lost_writes.iter().map(|write| Duration::from_secs_f64(write.at_seconds)).collect();
 
         let write = |file: &Path, text: String| std::fs::write(file, text).with_context(|| file.display().to_string());
         write(&options.report, page(&model))?;
@@ -47,7 +58,12 @@ impl Results<'_> {
             let faults: Vec<&str> = result.record.faults.iter().map(FaultSpan::name).collect();
             raftsman_client::outln!("replay: {}", replay_command(std::env::args(), file, &faults));
         }
-        Ok(if model.passed() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+
+        Ok(match model.passed() {
+            true => ExitCode::SUCCESS,
+            false if self.missed.is_empty() || result.is_broken() => ExitCode::FAILURE,
+            false => ExitCode::from(EXIT_INCOMPLETE),
+        })
     }
 
     fn json(&self, model: &ReportModel<'_>) -> Value {
@@ -73,6 +89,7 @@ impl Results<'_> {
             "faults": model.record.faults.iter().map(fault).collect::<Value>(),
             "outages": model.outages,
             "lostWrites": self.result.lost_writes,
+            "coverage": self.coverage,
             "trials": self.trials,
             "scenario": self.scenario.map(Path::to_string_lossy),
         })

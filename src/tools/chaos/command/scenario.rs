@@ -5,8 +5,9 @@ use super::probe::ProbeKind;
 use super::reference::Reference;
 use super::step::{Step, Time};
 use super::writes::ID_PLACEHOLDER;
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use raftsman_apimachinery::selector::Selector;
+use raftsman_apimachinery::yaml;
 use serde::{Deserialize, Serialize};
 use serde_yaml::Value;
 use std::path::Path;
@@ -62,9 +63,8 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// In a short run, a default percentage would forbid the outage that the user allows.
     pub fn answered_percent(&self) -> f64 {
-        self.answered.unwrap_or(if self.outage.is_some() { 0.0 } else { 99.0 })
+        self.answered.unwrap_or(99.0)
     }
 
     pub fn request_timeout(&self) -> Duration {
@@ -89,13 +89,35 @@ pub struct WritesSpec {
 
 impl Scenario {
     pub fn read(file: &Path) -> anyhow::Result<Self> {
-        let mut scenario: Self = serde_yaml::from_str(&std::fs::read_to_string(file)?)?;
+        let mut scenario = Self::parse(&std::fs::read(file)?)?;
 
         let directory = file.parent().unwrap_or(file);
         for manifest in scenario.manifests.iter_mut().filter(|manifest| manifest.as_str() != "-") {
             *manifest = directory.join(manifest.as_str()).display().to_string();
         }
         Ok(scenario)
+    }
+
+    fn parse(bytes: &[u8]) -> anyhow::Result<Self> {
+        let text = yaml::decode_text(bytes)?;
+        let line_with = |is_wrong: fn(&str) -> bool| text.lines().position(is_wrong).map(|index| index + 1);
+
+        let error = match serde_yaml::from_str::<Option<Self>>(&text) {
+            Ok(scenario) => return scenario.context("the file is empty; to use the default faults, name no scenario"),
+            Err(error) => error,
+        };
+
+        // The parser's own messages for these name a symptom.
+        if let Some(cause) = yaml::find_no_break_space(&text) {
+            bail!(cause);
+        }
+        if let Some(line) = line_with(|line| line.starts_with("```")) {
+            bail!("line {line}: found a Markdown fence: remove it");
+        }
+        if let Some(line) = line_with(|line| line.trim_start_matches(' ').starts_with('\t')) {
+            bail!("line {line}: found a tab, which YAML does not allow in indentation: use spaces ({error})");
+        }
+        Err(error.into())
     }
 
     pub fn write(mut self, file: &Path) -> anyhow::Result<()> {
@@ -185,7 +207,7 @@ mod tests {
     use super::*;
 
     fn parse(text: &str) -> anyhow::Result<Scenario> {
-        let scenario: Scenario = serde_yaml::from_str(text)?;
+        let scenario = Scenario::parse(text.as_bytes())?;
         scenario.validate()?;
         Ok(scenario)
     }
@@ -207,6 +229,11 @@ mod tests {
     #[test]
     fn errors_name_the_mistake() {
         for (text, expected) in [
+            ("", "the file is empty"),
+            ("# probes: []\n---\n", "the file is empty"),
+            ("```yaml\nprobes: []\n```\n", "line 1: found a Markdown fence"),
+            ("limits:\n\toutage: 1s\n", "line 2: found a tab"),
+            ("limits:\n\u{a0}\u{a0}outage: 1s\n", "no-break space"),
             ("probe: []", "unknown field `probe`"),
             ("faults: [{for: 1s}]", "missing field `fault`"),
             ("faults: [{fault: pod-kill, latency: 1s}]", "faults[0]: `latency` does not apply"),

@@ -37,6 +37,8 @@ pub struct Session {
     pub probes: Vec<Arc<Probe>>,
     pub writer: Option<Arc<Writer>>,
     pub interrupt: Interrupt,
+    /// The target pods before the first fault.
+    pub targets: Vec<OwnedPod>,
     /// How many targets were ready before the first fault.
     ready_pods: Option<usize>,
 }
@@ -106,11 +108,12 @@ impl Session {
             .map(|spec| Arc::new(Writer::new(spec.clone(), Shell::new(inventory, spec.from.as_ref()), timeout)));
 
         let interrupt = Interrupt::install().context("install signal handlers")?;
-        let mut session = Self { scenario, injector, probes, writer, interrupt, ready_pods: None };
+        let mut session = Self { scenario, injector, probes, writer, interrupt, targets: Vec::new(), ready_pods: None };
         progress::say("waiting for the application");
         let working = session.settle(STARTUP_TIMEOUT).await;
         working.context("the application does not respond even before any fault is injected")?;
 
+        session.targets = session.injector.target_pods().await?;
         session.check_targets(&objects).await?;
         Ok(session)
     }
@@ -123,7 +126,7 @@ impl Session {
             return Ok(());
         }
 
-        let pods = self.injector.target_pods().await?;
+        let pods = &self.targets;
         self.ready_pods = Some(pods.iter().filter(|pod| pod.is_ready()).count());
         if pods.is_empty() {
             ensure!(

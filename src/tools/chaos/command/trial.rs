@@ -1,5 +1,6 @@
 //! One trial: injects a schedule of faults while it observes the application, then judges the result.
 
+use super::coverage::Coverage;
 use super::evaluate::{check_hits, check_lost_writes, check_probe, check_run};
 use super::evidence;
 use super::explain::{Evidence, InjectedFault};
@@ -36,12 +37,22 @@ pub struct TrialResult {
     pub run_checks: Vec<CheckResult>,
     pub outages: Vec<Outage>,
     pub lost_writes: Vec<AcknowledgedWrite>,
-    pub hit_targets: bool,
+    pub faults: Vec<InjectedFault>,
 }
 
 impl TrialResult {
     pub fn failed_checks(&self) -> impl Iterator<Item = &CheckResult> {
         self.checks.iter().filter(|check| check.outcome.is_err())
+    }
+
+    /// Whether the application or the run itself failed, rather than only leaving something untested.
+    pub fn is_broken(&self) -> bool {
+        let record = &self.record;
+
+        self.failed_checks().next().is_some()
+            || !record.workload_errors.is_empty()
+            || record.faults.iter().any(|span| span.error.is_some())
+            || record.recovery_checks.iter().any(|check| check.after.is_none())
     }
 
     fn add_check(&mut self, name: &str, outcome: anyhow::Result<String>) {
@@ -50,16 +61,26 @@ impl TrialResult {
     }
 }
 
+/// How a fault chooses among its candidates.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Aim {
+    /// By its `pick` alone, so that a scenario replays.
+    Exact,
+    /// First at the workloads that no fault has hit yet.
+    Spread,
+}
+
 struct Trial<'a> {
     session: &'a Session,
+    aim: Aim,
     start: Instant,
     progress: Arc<Progress>,
     leader: watch::Sender<Option<String>>,
 }
 
 /// Runs for `length`, or without one until the application has recovered from the last fault.
-pub async fn run(session: &Session, steps: &[Step], length: Option<Duration>) -> anyhow::Result<TrialResult> {
-    let trial = Trial { session, start: Instant::now(), progress: Arc::default(), leader: watch::channel(None).0 };
+pub async fn run(session: &Session, steps: &[Step], length: Option<Duration>, aim: Aim) -> anyhow::Result<TrialResult> {
+    let trial = Trial { session, aim, start: Instant::now(), progress: Arc::default(), leader: watch::channel(None).0 };
     let samples = watch::channel(Vec::new()).0;
 
     let result = tokio::select! {
@@ -110,7 +131,6 @@ impl Trial<'_> {
         result.record.faults = faults.iter().map(|fault| fault.span.clone()).collect();
         result.record.dashboard =
             testbed.api.masters().servers().next().map(|url| Dashboard { url: url.to_string(), run_start });
-        result.hit_targets = faults.iter().any(|fault| !fault.pods.is_empty());
         if injector.has_targets || steps.iter().any(|step| step.target.is_some()) {
             result.run_checks.extend(check_hits(&faults));
         }
@@ -125,10 +145,12 @@ impl Trial<'_> {
         for (probe, requests) in self.session.probes.iter().zip(recordings) {
             let requests = requests.context("a probe task failed")?;
             let outages = evidence.outages(&requests);
-            result.checks.extend(check_probe(&probe.name, &requests, &outages, &scenario.limits));
+            result.checks.extend(check_probe(&probe.name, &requests, &outages, &evidence, &scenario.limits));
             result.outages.extend(outages);
             result.record.requests.extend(requests);
         }
+
+        result.faults = evidence.faults;
 
         let acknowledged = match write_task {
             Some(task) => task.await.context("the write task failed")?,
@@ -145,31 +167,36 @@ impl Trial<'_> {
     /// Faults that overlap keep their distance in time. Any other waits until the hosts are ready again.
     async fn inject_all(&self, steps: &[Step]) -> Vec<InjectedFault> {
         let mut faults = Vec::new();
+        let mut coverage = Coverage::new(&self.session.targets);
+
         for group in overlapping_groups(steps) {
             if self.session.interrupt.is_set() {
                 break;
             }
             let now = self.start.elapsed().min(group.first().map(Step::start).unwrap_or_default());
-            let injected = join_all(group.iter().map(|step| self.inject(step, step.start().saturating_sub(now)))).await;
+            let so_far = Some(&coverage).filter(|_| self.aim == Aim::Spread);
+            let injected =
+                join_all(group.iter().map(|step| self.inject(step, step.start().saturating_sub(now), so_far))).await;
 
             let recovered = self.session.injector.testbed.wait_until_recovered().await;
             let recovery_error = recovered.err().map(|error| error_chain(error.as_ref()));
             for mut fault in injected.into_iter().flatten() {
                 fault.span.ready = Some(self.start.elapsed());
                 fault.span.error = fault.span.error.take().or(recovery_error.clone());
+                coverage.add(&fault);
                 faults.push(fault);
             }
         }
         faults
     }
 
-    async fn inject(&self, step: &Step, delay: Duration) -> Option<InjectedFault> {
+    async fn inject(&self, step: &Step, delay: Duration, coverage: Option<&Coverage>) -> Option<InjectedFault> {
         let interrupt = &self.session.interrupt;
         interrupt.or_cancel(sleep(delay)).await?;
 
         self.progress.faults.fetch_add(1, Ordering::Relaxed);
         let leader = self.leader.borrow().clone();
-        Some(Box::pin(self.session.injector.run(step, leader, self.start, interrupt)).await)
+        Some(Box::pin(self.session.injector.run(step, leader, coverage, self.start, interrupt)).await)
     }
 
     async fn recover(&self, length: Option<Duration>, result: &mut TrialResult) {
@@ -198,7 +225,7 @@ impl Trial<'_> {
         if let Some(writer) = &self.session.writer {
             match writer.find_lost(acknowledged, READ_RETRY_DELAY).await {
                 Ok(lost) => {
-                    result.checks.push(check_lost_writes(acknowledged.len(), &lost));
+                    result.checks.push(check_lost_writes(acknowledged.len(), &lost, &result.faults));
                     result.lost_writes = lost;
                 }
                 Err(error) => result.add_check("acknowledged writes can be read", Err(error)),

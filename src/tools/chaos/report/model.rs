@@ -48,6 +48,8 @@ pub struct ReportModel<'a> {
     pub checks: &'a [CheckResult],
     /// Empty unless the run tested a user's application.
     pub outages: &'a [Outage],
+    /// When each write was acknowledged that the application then lost.
+    pub lost_writes: Vec<Duration>,
     /// The command that repeats the run.
     pub rerun_command: String,
     /// Duration of the run.
@@ -75,6 +77,7 @@ impl<'a> ReportModel<'a> {
             schedule,
             checks,
             outages: &[],
+            lost_writes: Vec::new(),
             rerun_command,
             end,
             seconds: seconds(record, end),

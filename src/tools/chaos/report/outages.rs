@@ -2,6 +2,7 @@
 
 use super::chart::escape;
 use serde::Serialize;
+use std::time::Duration;
 
 /// A period in which a probe failed.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -12,7 +13,7 @@ pub struct Outage {
     pub seconds: f64,
     /// The error of the first failed request.
     pub error: String,
-    /// The faults that preceded it, with what they hit.
+    /// The faults in whose windows it lies, with what they hit. Without any, it is unexplained.
     pub faults: Vec<String>,
     /// Consecutive parts of the outage.
     pub phases: Vec<Phase>,
@@ -34,6 +35,14 @@ pub struct Cause {
 }
 
 impl Outage {
+    pub fn end_seconds(&self) -> f64 {
+        self.start_seconds + self.seconds
+    }
+
+    pub fn contains(&self, at: Duration) -> bool {
+        (self.start_seconds..self.end_seconds()).contains(&at.as_secs_f64())
+    }
+
     fn title(&self) -> String {
         format!("Outage of {:.1} s at {:.1} s: {}", self.seconds, self.start_seconds, self.probe)
     }
@@ -41,7 +50,7 @@ impl Outage {
     fn rows(&self) -> Vec<(&'static str, String)> {
         let mut rows = vec![("error", self.error.clone())];
         if self.faults.is_empty() {
-            rows.push(("fault", "none had been injected yet".to_owned()));
+            rows.push(("fault", "unexplained: the outage began outside every fault's window".to_owned()));
             return rows;
         }
 

@@ -192,6 +192,24 @@ impl Chart<'_> {
         self.y = top + height + 8.0;
     }
 
+    /// One mark for each lost write, at the time of its acknowledgement.
+    fn lost_writes(&mut self) {
+        if self.model.lost_writes.is_empty() {
+            return;
+        }
+
+        let y = self.y;
+        self.label(y + 12.0, "lost writes");
+        for at in &self.model.lost_writes {
+            self.draw(format_args!(
+                r#"<rect class="bad" x="{:.1}" y="{y:.1}" width="2" height="16"><title>acknowledged at {:.1} s</title></rect>"#,
+                self.x(*at),
+                at.as_secs_f64()
+            ));
+        }
+        self.y += 22.0;
+    }
+
     /// Shades the periods of faults behind all rows.
     fn bands(&mut self) {
         let top = self.rows_top - 4.0;
@@ -240,6 +258,7 @@ pub(super) fn svg(model: &ReportModel<'_>) -> String {
     chart.faults();
     chart.leadership();
     chart.availability();
+    chart.lost_writes();
     chart.latency();
     chart.bands();
     chart.axis();
