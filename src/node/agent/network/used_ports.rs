@@ -6,7 +6,7 @@ use raftsman_network::interface::Protocol;
 use raftsman_node_objects::cache::ObjectCache;
 use std::collections::BTreeSet;
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,6 +21,8 @@ type Ports = BTreeSet<(&'static str, u16)>;
 
 #[derive(Clone)]
 pub struct UsedPortsMonitor {
+    /// The address of the node's resolver, which is not one on which Services are served.
+    pub dns_ip: Option<IpAddr>,
     pub cache: Arc<RwLock<ObjectCache>>,
     pub host_ports: HostPortTable,
     pub status: Arc<NetworkStatus>,
@@ -35,6 +37,7 @@ impl UsedPortsMonitor {
 
         loop {
             let is_enabled = self.cache.read().backend().node_load_balancer;
+            let scan = move || scan(self.dns_ip);
             let scanned =
                 if is_enabled { tokio::task::spawn_blocking(scan).await.ok().and_then(Result::ok) } else { None };
 
@@ -69,7 +72,7 @@ pub(super) fn port_name(protocol: Protocol, port: u16) -> String {
     format!("{protocol:?}/{port}").to_uppercase()
 }
 
-fn scan() -> io::Result<Ports> {
+fn scan(dns_ip: Option<IpAddr>) -> io::Result<Ports> {
     let mut ports = Ports::new();
 
     for (file, protocol, state) in TABLES {
@@ -77,14 +80,14 @@ fn scan() -> io::Result<Ports> {
             Err(error) if error.kind() == io::ErrorKind::NotFound && file.ends_with('6') => continue,
             table => table?,
         };
-        ports.extend(table.lines().filter_map(|line| Some((protocol, server_port(line, state)?))));
+        ports.extend(table.lines().filter_map(|line| Some((protocol, server_port(line, state, dns_ip)?))));
     }
 
     Ok(ports)
 }
 
-/// The port of a socket in `state`, unless it is bound to a loopback address.
-fn server_port(line: &str, state: &str) -> Option<u16> {
+/// The port of a socket in `state`, unless it is bound to a loopback address or to `dns_ip`.
+fn server_port(line: &str, state: &str, dns_ip: Option<IpAddr>) -> Option<u16> {
     let mut fields = line.split_whitespace();
     let (address, port) = fields.nth(1)?.split_once(':')?;
     if fields.nth(1)? != state {
@@ -93,10 +96,11 @@ fn server_port(line: &str, state: &str) -> Option<u16> {
 
     let words = (0..4).filter_map(|index| u32::from_str_radix(address.get(8 * index..8 * index + 8)?, 16).ok());
     let bytes: Vec<u8> = words.flat_map(u32::to_ne_bytes).collect();
-    let is_loopback = bytes == Ipv6Addr::LOCALHOST.octets()
-        || <[u8; 4]>::try_from(bytes).is_ok_and(|v4| Ipv4Addr::from(v4).is_loopback());
+    let v4 = <[u8; 4]>::try_from(bytes.as_slice()).map(IpAddr::from);
+    let ip = v4.or_else(|_| <[u8; 16]>::try_from(bytes.as_slice()).map(IpAddr::from)).ok()?.to_canonical();
+    let is_internal = ip.is_loopback() || Some(ip) == dns_ip;
 
-    u16::from_str_radix(port, 16).ok().filter(|_| !is_loopback)
+    u16::from_str_radix(port, 16).ok().filter(|_| !is_internal)
 }
 
 #[cfg(test)]
@@ -105,8 +109,16 @@ mod tests {
 
     #[test]
     fn only_servers_on_external_addresses_count() {
-        assert_eq!(server_port("0: 00000000:0016 00000000:0000 0A", "0A"), Some(22));
-        assert_eq!(server_port("0: 0100007F:0016 00000000:0000 0A", "0A"), None);
-        assert_eq!(server_port("0: 010200C0:9000 020200C0:0016 01", "0A"), None);
+        assert_eq!(server_port("0: 00000000:0016 00000000:0000 0A", "0A", None), Some(22));
+        assert_eq!(server_port("0: 0100007F:0016 00000000:0000 0A", "0A", None), None);
+        assert_eq!(server_port("0: 010200C0:9000 020200C0:0016 01", "0A", None), None);
+    }
+
+    #[test]
+    fn own_resolver_leaves_port_53_free() {
+        let dns_ip = Some(IpAddr::from([10, 96, 0, 10]));
+
+        assert_eq!(server_port("0: 0A00600A:0035 00000000:0000 07", "07", dns_ip), None);
+        assert_eq!(server_port("0: 00000000:0035 00000000:0000 07", "07", dns_ip), Some(53));
     }
 }

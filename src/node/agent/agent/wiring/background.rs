@@ -35,6 +35,7 @@ impl Wiring {
         tasks.supervise("node-paths", paths, PathMonitor::run);
 
         let used_ports = UsedPortsMonitor {
+            dns_ip: self.config.network.cluster_dns_ip(),
             cache: Arc::clone(&self.cache),
             host_ports: self.network.host_ports.clone(),
             status: Arc::clone(&self.network.status),
