@@ -7,12 +7,14 @@ use crate::local::Local;
 use crate::local_path::LocalPath;
 use crate::nfs::Nfs;
 use crate::{InvalidVolume, MissingObject, NotReady, Volume, VolumeError, csi, used_volume_names};
-use k8s_openapi::api::core::v1::{Container, PersistentVolume, PersistentVolumeClaim, Pod, Volume as ApiVolume};
+use k8s_openapi::api::core::v1::{
+    Container, PersistentVolume, PersistentVolumeClaim, Pod, PodStatus, Volume as ApiVolume,
+};
 use raftsman_api::volumes::{
     LOCAL_PATH, directory_name, is_bound_to, is_owned_by, is_reachable_from, was_directory_created,
 };
 use raftsman_node_objects::cache::{ObjectCache, claim_name};
-use raftsman_node_objects::pod::{has_started, is_terminal};
+use raftsman_node_objects::pod::is_terminal;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -27,10 +29,18 @@ pub(crate) fn is_in_use(claim: &str, pod: &Pod, cache: &ObjectCache) -> bool {
     cache.pods().any(|((namespace, _), other)| {
         pod.metadata.namespace.as_ref() == Some(namespace)
             && other.metadata.uid != pod.metadata.uid
-            && has_started(other)
+            && other.status.as_ref().is_some_and(has_run_container)
             && !is_finished(other)
             && mounts(other)
     })
+}
+
+/// A pod that the node has only accepted may still be waiting for the volume.
+fn has_run_container(status: &PodStatus) -> bool {
+    let containers = [&status.init_container_statuses, &status.container_statuses];
+    let has_id = containers.into_iter().flatten().flatten().any(|container| container.container_id.is_some());
+
+    has_id || status.phase.as_deref() == Some("Running")
 }
 
 type Binding = (Arc<PersistentVolumeClaim>, Arc<PersistentVolume>);

@@ -534,12 +534,17 @@ fn applies_fs_group_to_claimed_volume() {
     set_up("c", false, "OnRootMismatch");
     assert_eq!(ownership(&file).1, 0o600, "the root already matches");
 
-    let user = json!({"metadata": {"name": "user", "namespace": "ns", "uid": "user"}, "status": {"phase": "Running"},
+    let mut user = json!({"metadata": {"name": "user", "namespace": "ns", "uid": "user"}, "status": {"phase": "Running"},
         "spec": {"containers": [], "volumes": [{"name": "d", "persistentVolumeClaim": {"claimName": "data"}}]}});
     let name = ("ns".to_owned(), "user".to_owned());
     cache.write().put("pods", &name, &serde_json::to_vec(&user).unwrap()).unwrap();
     set_up("d", false, "Always");
     assert_eq!(ownership(&file).1, 0o600, "another pod uses the volume");
+
+    user["status"] = json!({"phase": "Pending", "startTime": "2026-01-01T00:00:00Z"});
+    cache.write().put("pods", &name, &serde_json::to_vec(&user).unwrap()).unwrap();
+    set_up("e", false, "Always");
+    assert_eq!(all(), applied, "the other pod only waits for the volume");
 }
 
 #[test]
