@@ -79,7 +79,7 @@ pub enum FileError {
 pub enum ResponseError {
     #[error("not the JSON of OpenSearch or Elasticsearch; check url")]
     NotOpenSearch,
-    #[error("not an OTLP response in protobuf; check url")]
+    #[error("a web page, not an OTLP response; check url")]
     NotOtlp,
     #[error("{results} results for {documents} documents")]
     ResultCount { results: usize, documents: usize },

@@ -133,9 +133,8 @@ impl LogSink for Otlp {
 
         let (rejected, reason) = match response.into_body() {
             Ok(body) => {
-                let response = ExportResponse::decode(body.as_slice()).map_err(|_| ResponseError::NotOtlp)?;
-                let rejected = response.partial_success.map_or(0, |partial| partial.rejected_log_records);
-                (usize::try_from(rejected).unwrap_or(0), "the receiver rejected some records".to_owned())
+                let rejected = usize::try_from(rejected_records(&body)?).unwrap_or(0);
+                (rejected, "the receiver rejected some records".to_owned())
             }
             // The specification forbids a retry: the receiver may have stored a part.
             Err(error) if is_final => (batch.count(), error.to_string()),
@@ -144,6 +143,24 @@ impl LogSink for Otlp {
         let rejected = rejected.min(batch.count());
         Ok(Receipt { retry: Vec::new(), rejected, reason: (rejected > 0).then_some(reason) })
     }
+}
+
+/// The number of records that a successful response rejects. Receivers also respond in JSON or with a word such as `OK`, and the
+/// OpenTelemetry Collector accepts that. A web page comes from something else, such as a sign-in form at a wrong URL.
+fn rejected_records(body: &[u8]) -> Result<i64, ResponseError> {
+    if body.trim_ascii_start().starts_with(b"<") {
+        return Err(ResponseError::NotOtlp);
+    }
+
+    if let Ok(json) = serde_json::from_slice::<serde_json::Value>(body) {
+        // Protobuf's JSON has two spellings of a name, and writes a 64-bit number with or without quotes.
+        let paths = ["/partialSuccess/rejectedLogRecords", "/partial_success/rejected_log_records"];
+        let count = paths.iter().find_map(|path| json.pointer(path));
+        return Ok(count.and_then(|count| count.as_i64().or_else(|| count.as_str()?.parse().ok())).unwrap_or(0));
+    }
+
+    let response = ExportResponse::decode(body).unwrap_or_default();
+    Ok(response.partial_success.map_or(0, |partial| partial.rejected_log_records))
 }
 
 /// Whether an error's body shows that a receiver read the records. A proxy, or a server at a wrong port or path, uses

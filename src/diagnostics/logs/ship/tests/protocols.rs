@@ -52,6 +52,9 @@ async fn otlp_is_sent_again_only_if_nothing_was_stored() {
     for (status, body, requests, shipped, rejected) in [
         (204, Vec::new(), 1, 2, 0),
         (200, partial, 1, 1, 1),
+        (200, br#"{"num_docs": 2}"#.to_vec(), 1, 2, 0),
+        (200, br#"{"partialSuccess": {"rejectedLogRecords": "1"}}"#.to_vec(), 1, 1, 1),
+        (200, b"OK".to_vec(), 1, 2, 0),
         (400, b"\x08\x03".to_vec(), 1, 0, 2),
         (500, b"\x12\x03bad".to_vec(), 1, 0, 2),
         (400, b"entry too far behind".to_vec(), 1, 0, 2),
