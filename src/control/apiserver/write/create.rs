@@ -43,7 +43,9 @@ impl<'a> Create<'a> {
     pub(super) fn new(request: WriteRequest<'a>, json: Value) -> Result<Self, Status> {
         let WriteRequest { target, options, .. } = request;
         let object = with_path_identity(target, decode(target, json, options)?)?;
-        let has_revision = target.name.is_empty() && expected_revision(&object)?.is_some();
+
+        // As upstream, a version that is not a number is ignored.
+        let has_revision = target.name.is_empty() && matches!(expected_revision(&object), Ok(Some(_)));
 
         Ok(Self { request, object, uid: uuid::Uuid::new_v4().to_string(), has_revision })
     }

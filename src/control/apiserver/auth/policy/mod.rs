@@ -121,6 +121,15 @@ mod tests {
     }
 
     #[test]
+    fn viewers_may_read_metrics() {
+        let is_in_view =
+            |role: &Value| role["metadata"]["labels"]["rbac.authorization.k8s.io/aggregate-to-view"] == "true";
+        let reads_metrics = |rule: &Value| rule["apiGroups"] == json!(["metrics.k8s.io"]);
+
+        assert!(defaults().any(|(_, role)| is_in_view(&role) && role.list("rules").iter().any(reads_metrics)));
+    }
+
+    #[test]
     fn every_default_is_a_valid_object() {
         let all: Vec<(&str, Value)> = defaults().collect();
         assert_eq!(all.len(), DEFAULTS.lines().count() - 1);

@@ -35,6 +35,17 @@ async fn create_defaults_admits_stamps_and_stores() {
 }
 
 #[tokio::test]
+async fn create_rejects_only_a_version_that_is_a_number() {
+    let f = fixture().await;
+    let with_version = |version: &str| json!({ "metadata": { "name": "c", "resourceVersion": version } });
+
+    assert_eq!(f.create("configmaps", with_version("7")).await.unwrap_err().code, 400);
+
+    let created = f.create("configmaps", with_version("v1")).await.unwrap();
+    assert_eq!(value(&created)["metadata"]["resourceVersion"], created.revision.to_string());
+}
+
+#[tokio::test]
 async fn names_are_generated() {
     let f = fixture().await;
     let json = json!({ "metadata": { "generateName": "c-" } });
