@@ -10,6 +10,7 @@ use aws_sigv4::http_request::{
 use aws_sigv4::sign::v4;
 use bytes::Bytes;
 use raftsman_config::S3Config;
+use raftsman_util::proxy::Proxies;
 use raftsman_util::tls::{self, Trust};
 use reqwest::{Client, Method, Response};
 use std::path::{Path, PathBuf};
@@ -110,6 +111,7 @@ impl Bucket {
         let client = Client::builder()
             .user_agent(concat!("raftsman/", env!("CARGO_PKG_VERSION")))
             .connect_timeout(CONNECT_TIMEOUT)
+            .proxy(reqwest::Proxy::custom(Proxies::from_environment().into_chooser()))
             .redirect(reqwest::redirect::Policy::none())
             .tls_backend_preconfigured(tls)
             .build()

@@ -6,10 +6,10 @@ use bytes::Bytes;
 use http::header::{ACCEPT, HOST, LOCATION, PROXY_AUTHORIZATION, ToStrError};
 use http::{Request, Response, StatusCode, Uri};
 use http_body_util::Full;
-use hyper_util::client::proxy::matcher::{Intercept, Matcher};
+use hyper_util::client::proxy::matcher::Intercept;
 use hyper_util::rt::TokioIo;
+use raftsman_util::proxy::{InvalidProxy, Proxies};
 use raftsman_util::{http1, task};
-use std::net::IpAddr;
 use url::Url;
 
 const MAX_REDIRECTS: usize = 10;
@@ -26,6 +26,8 @@ pub(crate) enum FetchError {
     NotHttps { url: String },
     #[error("more than {MAX_REDIRECTS} redirects")]
     TooManyRedirects,
+    #[error(transparent)]
+    InvalidProxy(#[from] InvalidProxy),
     #[error("proxy {proxy}: {source}")]
     Proxy { proxy: String, source: ProxyError },
     #[error(transparent)]
@@ -45,10 +47,10 @@ pub(crate) enum ProxyError {
 
 /// Fetches the document at an `https` URL.
 pub(crate) async fn get(url: &str, trust: Trust<'_>) -> Result<Bytes, FetchError> {
-    get_through(&Matcher::from_env(), url, trust).await
+    get_through(&Proxies::from_environment(), url, trust).await
 }
 
-async fn get_through(proxies: &Matcher, url: &str, trust: Trust<'_>) -> Result<Bytes, FetchError> {
+async fn get_through(proxies: &Proxies, url: &str, trust: Trust<'_>) -> Result<Bytes, FetchError> {
     let mut url = Url::parse(url)?;
 
     for _ in 0..=MAX_REDIRECTS {
@@ -71,10 +73,8 @@ async fn get_through(proxies: &Matcher, url: &str, trust: Trust<'_>) -> Result<B
 }
 
 /// Connects to the host of a URL, through the proxy that applies to it.
-async fn open_connection(proxies: &Matcher, uri: &Uri) -> Result<Box<dyn Io>, FetchError> {
-    let name = host_of(uri)?;
-    let is_local = name == "localhost" || name.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
-    let Some(proxy) = proxies.intercept(uri).filter(|_| !is_local) else {
+async fn open_connection(proxies: &Proxies, uri: &Uri) -> Result<Box<dyn Io>, FetchError> {
+    let Some(proxy) = proxies.for_server(uri)? else {
         return Ok(connect(uri).await?);
     };
 
@@ -145,7 +145,10 @@ mod tests {
             stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
 
             let mut stream = tls.accept(stream).await.unwrap();
-            let status = match read_head(&mut stream).await.split(' ').nth(1).unwrap() {
+            let head = read_head(&mut stream).await;
+            assert!(head.contains("user-agent: raftsman/"), "{head}");
+
+            let status = match head.split(' ').nth(1).unwrap() {
                 "/old" => "301 Moved\r\nlocation: new",
                 "/loop" => "302 Found\r\nlocation: /loop",
                 "/plain" => "302 Found\r\nlocation: http://issuer.invalid/new",
@@ -169,7 +172,7 @@ mod tests {
             .unwrap();
 
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let proxies = Matcher::builder().https(format!("http://a:b@{}", listener.local_addr().unwrap())).build();
+        let proxies = Proxies::new(Some(format!("http://a:b@{}", listener.local_addr().unwrap())), |_| None);
         tokio::spawn(serve(listener, TlsAcceptor::from(Arc::new(config))));
 
         let pem = certified.cert.pem();

@@ -30,7 +30,11 @@ pub(super) async fn exchange(io: Box<dyn Io>, request: Request<Full<Bytes>>) -> 
 }
 
 /// Sends one request over a connection, and reads the response whatever its status.
-pub(super) async fn send(io: Box<dyn Io>, request: Request<Full<Bytes>>) -> Result<Response<Bytes>, RequestError> {
+pub(super) async fn send(io: Box<dyn Io>, mut request: Request<Full<Bytes>>) -> Result<Response<Bytes>, RequestError> {
+    // Web application firewalls reject a request without it.
+    let agent = http::HeaderValue::from_static(concat!("raftsman/", env!("CARGO_PKG_VERSION")));
+    request.headers_mut().insert(http::header::USER_AGENT, agent);
+
     let (mut sender, connection) = http1::handshake(io).await?;
     task::spawn(connection);
 

@@ -5,6 +5,7 @@ use aws_sigv4::http_request::{SignableBody, SignableRequest, SigningError, Signi
 use aws_sigv4::sign::v4;
 use ipnet::IpNet;
 use raftsman_config::AwsConfig;
+use raftsman_util::proxy::Proxies;
 use raftsman_util::tls::{TlsError, Trust, client_config};
 use reqwest::StatusCode;
 use roxmltree::{Document, Node};
@@ -88,7 +89,11 @@ impl Aws {
         let headers = self.signature_headers(uri.as_str(), &body)?;
 
         let tls = client_config(Trust::System, None, &[])?;
-        let client = reqwest::Client::builder().tls_backend_preconfigured(tls).timeout(REQUEST_TIMEOUT).build()?;
+        let client = reqwest::Client::builder()
+            .proxy(reqwest::Proxy::custom(Proxies::from_environment().into_chooser()))
+            .tls_backend_preconfigured(tls)
+            .timeout(REQUEST_TIMEOUT)
+            .build()?;
 
         let mut request = client.post(uri).header("content-type", FORM_CONTENT_TYPE).body(body);
         for (name, value) in headers {

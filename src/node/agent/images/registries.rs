@@ -79,6 +79,21 @@ struct Provider {
     args: Vec<String>,
     #[serde(default)]
     env: Vec<EnvVar>,
+    token_attributes: Option<TokenAttributes>,
+}
+
+/// Asks for the token of the pod's ServiceAccount, which no provider gets here.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct TokenAttributes {
+    #[serde(default)]
+    require_service_account: bool,
+}
+
+impl Provider {
+    fn requires_token(&self) -> bool {
+        self.token_attributes.as_ref().is_some_and(|attributes| attributes.require_service_account)
+    }
 }
 
 #[derive(Deserialize)]
@@ -115,7 +130,16 @@ fn providers(settings: &CredentialProviders) -> Result<Vec<CredentialProvider>, 
         })
     };
 
-    file.providers.into_iter().map(provider).collect()
+    // The kubelet skips such a provider for a pod without a ServiceAccount, and calls the others without a token.
+    let (skipped, usable): (Vec<_>, Vec<_>) = file.providers.into_iter().partition(Provider::requires_token);
+    for Provider { name, .. } in skipped {
+        tracing::warn!(
+            provider = name,
+            "ignoring a credential provider that requires a ServiceAccount's token; give its images a pull secret"
+        );
+    }
+
+    usable.into_iter().map(provider).collect()
 }
 
 #[cfg(test)]
@@ -143,8 +167,14 @@ providers:
         assert_eq!(provider.program, PathBuf::from("/opt/bin/ecr-credential-provider"));
         assert_eq!((provider.default_cache_ttl.as_secs(), provider.env.len()), (43_200, 1));
 
-        std::fs::write(&file, format!("{text}  tokenAttributes: {{}}\n")).unwrap();
+        for (is_required, usable) in [(false, 1), (true, 0)] {
+            let attributes = format!("{{serviceAccountTokenAudience: a, requireServiceAccount: {is_required}}}");
+            std::fs::write(&file, format!("{text}  tokenAttributes: {attributes}\n")).unwrap();
+            assert_eq!(providers(&settings).unwrap().len(), usable);
+        }
+
+        std::fs::write(&file, format!("{text}  matchImage: []\n")).unwrap();
         let error = providers(&settings).unwrap_err().to_string();
-        assert!(error.contains("tokenAttributes") && error.contains("config.yaml"), "{error}");
+        assert!(error.contains("`matchImage`") && error.contains("config.yaml"), "{error}");
     }
 }

@@ -272,7 +272,8 @@ pub(crate) fn digest_hex(digest: &str) -> Result<&str, RuntimeError> {
 }
 
 pub(crate) fn parse<T: serde::de::DeserializeOwned>(bytes: &[u8], context: &str) -> Result<T, RuntimeError> {
-    serde_json::from_slice(bytes).map_err(|error| RuntimeError::ImagePull(format!("image content {context}: {error}")))
+    raftsman_util::go_json::from_slice(bytes)
+        .map_err(|error| RuntimeError::ImagePull(format!("image content {context}: {error}")))
 }
 
 fn read_record(path: &Path) -> Result<Option<RefRecord>, RuntimeError> {

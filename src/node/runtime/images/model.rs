@@ -30,17 +30,48 @@ pub(crate) struct Platform {
     /// As in `GOOS`.
     #[serde(default)]
     pub os: String,
+    /// The generation of processors, such as `v3`.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub variant: String,
+}
+
+/// How well a build suits this host, best first.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Fit {
+    /// Every processor of the architecture runs it.
+    Baseline,
+    /// The index does not say; the image's configuration decides.
+    Unspecified,
+    /// A 32-bit build, to which containerd falls back too.
+    Narrow,
+    /// A build for newer processors, which this one may not be. The oldest variant sorts first.
+    Variant(String),
 }
 
 impl Platform {
+    /// `None` if containers for this platform cannot run on `host`, a value of [`std::env::consts::ARCH`]. The aliases are those of
+    /// containerd's `platforms.Normalize`.
+    fn fit(&self, host: &str) -> Option<Fit> {
+        if !self.os.is_empty() && !self.os.eq_ignore_ascii_case("linux") {
+            return None;
+        }
+
+        let architecture = self.architecture.to_ascii_lowercase();
+        let variant = self.variant.to_ascii_lowercase();
+        let baseline: &[&str] = match (host, architecture.as_str()) {
+            ("x86_64", "amd64" | "x86_64" | "x86-64") => &["", "v1"],
+            ("aarch64", "arm64" | "aarch64") => &["", "8", "v8", "v8.0"],
+            ("x86_64", "386" | "i386") => return Some(Fit::Narrow),
+            _ if host == architecture => &[""],
+            _ => return None,
+        };
+
+        Some(if baseline.contains(&variant.as_str()) { Fit::Baseline } else { Fit::Variant(variant) })
+    }
+
     /// Whether containers for this platform can run on this host.
     pub(crate) fn matches_host(&self) -> bool {
-        let architecture = match std::env::consts::ARCH {
-            "x86_64" => "amd64",
-            "aarch64" => "arm64",
-            other => other,
-        };
-        self.os == "linux" && self.architecture == architecture
+        self.fit(std::env::consts::ARCH).is_some()
     }
 }
 
@@ -53,10 +84,19 @@ impl Descriptor {
 }
 
 impl Index {
-    /// Entries that may be for the host's platform: explicit matches first, then those without a platform.
+    /// Entries that may be for the host's platform, best first.
     pub(crate) fn candidates(&self) -> Vec<Descriptor> {
-        let matching = |wanted| self.manifests.iter().filter(move |entry| entry.matches_host() == wanted);
-        matching(Some(true)).chain(matching(None)).cloned().collect()
+        self.candidates_for(std::env::consts::ARCH)
+    }
+
+    fn candidates_for(&self, host: &str) -> Vec<Descriptor> {
+        let fit =
+            |entry: &Descriptor| entry.platform.as_ref().map_or(Some(Fit::Unspecified), |platform| platform.fit(host));
+
+        let mut entries: Vec<Descriptor> =
+            self.manifests.iter().filter(|entry| fit(entry).is_some()).cloned().collect();
+        entries.sort_by_cached_key(fit);
+        entries
     }
 }
 
@@ -85,8 +125,10 @@ pub(crate) struct Config {
     #[serde(default)]
     pub config: Option<RunConfig>,
     pub rootfs: RootFs,
-    #[serde(flatten)]
-    pub platform: Platform,
+    #[serde(default)]
+    architecture: String,
+    #[serde(default)]
+    os: String,
 }
 
 /// The layers' digests when unpacked.
@@ -113,7 +155,10 @@ pub(crate) struct RunConfig {
 impl Config {
     /// Whether the image is for the host's platform or specifies none.
     pub(crate) fn matches_host(&self) -> bool {
-        self.platform.architecture.is_empty() || self.platform.matches_host()
+        let platform =
+            Platform { architecture: self.architecture.clone(), os: self.os.clone(), variant: String::new() };
+
+        self.architecture.is_empty() || platform.matches_host()
     }
 
     pub(crate) fn to_image_config(&self) -> ImageConfig {
@@ -171,7 +216,11 @@ mod tests {
     fn index_entries_may_omit_platform() {
         let entry = |digest: &str, platform: Option<(&str, &str)>| Descriptor {
             digest: digest.to_owned(),
-            platform: platform.map(|(os, architecture)| Platform { os: os.into(), architecture: architecture.into() }),
+            platform: platform.map(|(os, architecture)| Platform {
+                os: os.into(),
+                architecture: architecture.into(),
+                ..Platform::default()
+            }),
             ..Descriptor::default()
         };
 
@@ -185,6 +234,31 @@ mod tests {
         let text = format!(r#"{{"os":"linux","architecture":"{arch}","config":{{}},"rootfs":{{"diff_ids":[]}}}}"#);
         assert!(config(&text).matches_host());
         assert!(!config(&text.replace(arch, "s390x")).matches_host());
+    }
+
+    #[test]
+    fn plain_build_is_preferred_whatever_the_order() {
+        let entry = |platform: &str| {
+            let (architecture, variant) = platform.split_once('/').unwrap_or((platform, ""));
+            let fields = Platform { architecture: architecture.into(), os: "linux".into(), variant: variant.into() };
+            Descriptor { digest: platform.to_owned(), platform: Some(fields), ..Descriptor::default() }
+        };
+        let platforms = ["amd64/v9", "arm64/v9", "amd64/v2", "386", "X86_64", "arm64/v8", "s390x"];
+        let index = Index { manifests: platforms.map(entry).into() };
+        let order = |host| index.candidates_for(host).into_iter().map(|entry| entry.digest).collect::<Vec<_>>();
+
+        assert_eq!(order("x86_64"), ["X86_64", "386", "amd64/v2", "amd64/v9"]);
+        assert_eq!(order("aarch64"), ["arm64/v8", "arm64/v9"]);
+    }
+
+    #[test]
+    fn keys_of_a_configuration_may_have_any_case() {
+        let json =
+            br#"{"Architecture": "s390x", "Config": {"user": "1000", "Env": null}, "RootFS": {"diff_ids": null}}"#;
+        let config: Config = crate::images::layout::parse(json, "config").unwrap();
+
+        assert_eq!(config.to_image_config().user, "1000");
+        assert!(!config.matches_host());
     }
 
     #[test]

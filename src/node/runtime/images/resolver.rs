@@ -115,7 +115,7 @@ impl Resolver<'_> {
     /// Checks the platform in the image configuration. An index may also list artifacts that are not images.
     async fn matches_platform(&self, manifest: &Manifest) -> Result<bool, ResolveError> {
         let bytes = self.config(&manifest.config.digest).await?;
-        Ok(serde_json::from_slice::<Config>(&bytes).is_ok_and(|config| config.matches_host()))
+        Ok(raftsman_util::go_json::from_slice::<Config>(&bytes).is_ok_and(|config| config.matches_host()))
     }
 
     pub(super) async fn config(&self, digest: &str) -> Result<Bytes, ResolveError> {

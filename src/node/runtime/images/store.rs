@@ -303,7 +303,10 @@ pub(crate) fn decompressed(mut file: impl Read + Send + 'static) -> io::Result<B
     let file = BufReader::with_capacity(128 * 1024, io::Cursor::new(magic.clone()).chain(file));
     match &magic[..] {
         [0x1f, 0x8b, ..] => Ok(Box::new(BufReader::with_capacity(128 * 1024, MultiGzDecoder::new(file)))),
-        [0x28, 0xb5, 0x2f, 0xfd] => Ok(Box::new(BufReader::with_capacity(128 * 1024, ZstdReader::new(file)))),
+        // The second is a skippable frame, as pzstd writes.
+        [0x28, 0xb5, 0x2f, 0xfd] | [0x50..=0x5f, 0x2a, 0x4d, 0x18] => {
+            Ok(Box::new(BufReader::with_capacity(128 * 1024, ZstdReader::new(file))))
+        }
         _ => Ok(Box::new(file)),
     }
 }

@@ -1,4 +1,4 @@
-//! Image volumes: mounts an image's file system read-only and noexec.
+//! Image volumes: mounts an image's file system read-only.
 
 use crate::images::{ImageStore, io_error};
 use crate::interface::RuntimeError;
@@ -34,7 +34,7 @@ fn mount_layers(layers: &[PathBuf], target: &Path) -> io::Result<()> {
     let opened: Vec<File> = all.map(open).collect::<io::Result<_>>()?;
     let names: Vec<String> = opened.iter().map(|layer| format!("/proc/self/fd/{}", layer.as_raw_fd())).collect();
     let options = format!("lowerdir={}", names.join(":"));
-    let flags = MsFlags::MS_RDONLY | MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
+    let flags = MsFlags::MS_RDONLY | MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
     Ok(mount(Some("overlay"), target, Some("overlay"), flags, Some(options.as_str()))?)
 }
 
@@ -59,7 +59,10 @@ mod tests {
 
             let contents = (fs::read_to_string(target.join("name")).unwrap(), target.join("old").exists());
             let write_failed = fs::write(target.join("new"), "x").is_err();
+            let flags = nix::sys::statvfs::statvfs(&target).unwrap().flags();
             sys::detach(&target).unwrap();
+
+            assert!(!flags.contains(nix::sys::statvfs::FsFlags::ST_NOEXEC), "image volumes deliver programs");
             assert_eq!((contents, write_failed), (("top".to_owned(), count == 2), true));
         }
     }

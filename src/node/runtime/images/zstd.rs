@@ -57,6 +57,15 @@ mod tests {
     }
 
     #[test]
+    fn layer_may_begin_with_a_skippable_frame() {
+        let mut layer = vec![0x5e, 0x2a, 0x4d, 0x18, 4, 0, 0, 0, 1, 2, 3, 4];
+        layer.extend(compress_to_vec(b"content".as_slice(), CompressionLevel::Fastest));
+
+        let reader = crate::images::store::decompressed(io::Cursor::new(layer)).unwrap();
+        assert_eq!(io::read_to_string(reader).unwrap(), "content");
+    }
+
+    #[test]
     fn all_frames_are_one_stream() {
         let frame = |text: &[u8]| compress_to_vec(text, CompressionLevel::Fastest);
         let long = vec![7u8; 300_000];

@@ -7,7 +7,7 @@ use crate::connect::error::{AttemptError, ConnectError, is_node_unreachable_mess
 use crate::connect::no_response::NoResponse;
 use crate::connect::transport::direct_client;
 use crate::connect::tunnel;
-use crate::kubeconfig::{Access, Proxies};
+use crate::kubeconfig::Access;
 use anyhow::Context as _;
 use bytes::Bytes;
 use futures::FutureExt as _;
@@ -16,6 +16,7 @@ use http::{HeaderValue, Method, Request, Response, StatusCode, Uri};
 use kube::client::Body;
 use kube::{Client, Config};
 use raftsman_util::error::causes;
+use raftsman_util::proxy::Proxies;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::task::{Context, Poll};

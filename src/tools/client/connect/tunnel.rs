@@ -1,7 +1,6 @@
 //! Clients that reach their server through an HTTP `CONNECT` or SOCKS5 proxy. TLS to the server runs inside the tunnel.
 
 use crate::connect::transport::{client_with, with_tls};
-use crate::kubeconfig::server_port;
 use futures::FutureExt as _;
 use http::Uri;
 use hyper::rt::{Read, Write};
@@ -10,6 +9,7 @@ use hyper_util::client::legacy::connect::{Connection, HttpConnector};
 use hyper_util::client::proxy::matcher::Intercept;
 use kube::{Client, Config};
 use raftsman_util::error::error_chain;
+use raftsman_util::proxy::server_port;
 use std::io;
 use std::time::Duration;
 use tower::{Service, ServiceExt as _};

@@ -1,7 +1,8 @@
 //! Resolves flags and kubeconfig files to a list of masters and credentials.
 
-use crate::kubeconfig::{AccessError, InvalidKubeconfig, KubeconfigFiles, Proxies, SelectedCluster, Target};
+use crate::kubeconfig::{AccessError, InvalidKubeconfig, KubeconfigFiles, SelectedCluster, Target};
 use kube::config::{KubeConfigOptions, Kubeconfig};
+use raftsman_util::proxy::Proxies;
 use std::time::Duration;
 
 /// Servers and credentials for a cluster.

@@ -12,7 +12,6 @@ mod ignored_flags;
 mod merge;
 mod options;
 mod overrides;
-mod proxy;
 mod selected;
 #[cfg(test)]
 mod tests;
@@ -25,8 +24,6 @@ pub use ignored_flags::IgnoredFlags;
 pub use merge::merged;
 pub use options::Target;
 pub use overrides::Overrides;
-pub(crate) use proxy::server_port;
-pub use proxy::{InvalidProxy, Proxies};
 pub use selected::SelectedCluster;
 
 /// Name of the kubeconfig extension on a cluster entry that lists all masters: `{"servers": ["https://…", …]}`.

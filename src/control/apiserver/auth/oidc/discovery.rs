@@ -2,9 +2,9 @@
 
 use super::keys::{KeySet, KeySetError};
 use crate::dialer::{FetchError, Trust, get};
-use raftsman_apimachinery::value::At;
 use raftsman_config::TokenIssuer;
-use serde_json::Value;
+use raftsman_util::go_json;
+use serde::Deserialize;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -42,6 +42,14 @@ pub(super) async fn fetch_keys(config: &TokenIssuer) -> Result<KeySet, Discovery
 }
 
 /// Reads `jwks_uri` from the issuer's configuration document.
+/// The relevant fields of an issuer's configuration.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Discovery {
+    issuer: String,
+    jwks_uri: String,
+}
+
 async fn key_set_url(config: &TokenIssuer, trust: Trust<'_>) -> Result<String, DiscoveryError> {
     let url = match config.discovery_url.as_deref() {
         Some(url) if !url.is_empty() => url.to_owned(),
@@ -51,14 +59,14 @@ async fn key_set_url(config: &TokenIssuer, trust: Trust<'_>) -> Result<String, D
     let body = get(&url, trust)
         .await
         .map_err(|error| DiscoveryError::FetchConfiguration { url: url.clone(), source: Box::new(error) })?;
-    let document: Value = serde_json::from_slice(&body)
+    let Discovery { issuer, jwks_uri } = go_json::from_slice(&body)
         .map_err(|source| DiscoveryError::InvalidConfiguration { url: url.clone(), source })?;
 
-    if document.text("issuer") != config.url {
-        return Err(DiscoveryError::OtherIssuer { url, issuer: document.text("issuer").to_owned() });
+    if issuer != config.url {
+        return Err(DiscoveryError::OtherIssuer { url, issuer });
     }
 
-    Ok(document.text("jwks_uri").to_owned())
+    Ok(jwks_uri)
 }
 
 async fn fetch_key_set(url: String, trust: Trust<'_>) -> Result<KeySet, DiscoveryError> {

@@ -6,11 +6,19 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::{Algorithm, DecodingKey, crypto};
 use p521::ecdsa::signature::Verifier as _;
 use p521::ecdsa::{Signature, VerifyingKey};
+use raftsman_util::go_json;
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::value::RawValue;
 
 /// The algorithm for the P-521 curve, which ring does not support.
 const ES512: &str = "ES512";
+
+/// A JSON Web Key Set. Each key is read separately, so that one of an unknown form does not hide the others.
+#[derive(Deserialize)]
+struct KeyList<'a> {
+    #[serde(borrow)]
+    keys: Option<Vec<&'a RawValue>>,
+}
 
 /// The relevant fields of a JSON Web Key.
 #[derive(Default, Deserialize)]
@@ -64,7 +72,9 @@ impl Jwk {
         let curve = |algorithm| Some(Key::Ec(algorithm, DecodingKey::from_ec_components(x, y).ok()?));
 
         match (self.kty.as_str(), self.crv.as_str()) {
-            ("RSA", _) if !n.is_empty() && !e.is_empty() => DecodingKey::from_rsa_components(n, e).ok().map(Key::Rsa),
+            ("RSA", _) => {
+                Some(Key::Rsa(DecodingKey::from_rsa_raw_components(&positive_integer(n)?, &positive_integer(e)?)))
+            }
             ("EC", "P-256") => curve(Algorithm::ES256),
             ("EC", "P-384") => curve(Algorithm::ES384),
             ("EC", "P-521") => {
@@ -78,16 +88,24 @@ impl Jwk {
     }
 }
 
+/// The big-endian bytes of an integer without leading zeros, which Java writes and ring rejects.
+fn positive_integer(encoded: &str) -> Option<Vec<u8>> {
+    let bytes = URL_SAFE_NO_PAD.decode(encoded).ok()?;
+    let start = bytes.iter().position(|byte| *byte != 0)?;
+
+    Some(bytes[start..].to_vec())
+}
+
 impl KeySet {
     /// Parses a JSON Web Key Set, skipping unsupported keys.
     ///
     /// # Errors
     /// The document is not a key set.
     pub(super) fn parse(text: &[u8]) -> Result<Self, KeySetError> {
-        let set: Value = serde_json::from_slice(text)?;
-        let all = set.get("keys").and_then(Value::as_array).ok_or(KeySetError::NoKeyList)?;
+        let document: &RawValue = serde_json::from_slice(text)?;
+        let all = KeyList::deserialize(document).ok().and_then(|list| list.keys).ok_or(KeySetError::NoKeyList)?;
 
-        let jwks = all.iter().filter_map(|key| Jwk::deserialize(key).ok());
+        let jwks = all.iter().filter_map(|key| go_json::from_slice::<Jwk>(key.get().as_bytes()).ok());
         Ok(Self(jwks.filter_map(|jwk| jwk.key().map(|key| (jwk.kid, key))).collect()))
     }
 

@@ -2,6 +2,7 @@
 
 use super::AddressFilter;
 use crate::interface::RegistryHost;
+use raftsman_util::proxy::Proxies;
 use raftsman_util::tls::{self, Identity, Roots, TlsError, Trust};
 use reqwest::Client;
 use rustls::CertificateError;
@@ -63,6 +64,7 @@ pub(crate) fn build_client(
 
     builder
         .user_agent(concat!("raftsman/", env!("CARGO_PKG_VERSION")))
+        .proxy(reqwest::Proxy::custom(Proxies::from_environment().into_chooser()))
         .connect_timeout(CONNECT_TIMEOUT)
         .read_timeout(READ_TIMEOUT)
         // The session follows redirects itself: reqwest restores `Authorization` on a second hop within another host.

@@ -92,7 +92,7 @@ impl AuthEntry {
 
 impl DockerConfig {
     pub(crate) fn parse(json: &[u8]) -> serde_json::Result<Self> {
-        serde_json::from_slice(json)
+        raftsman_util::go_json::from_slice(json)
     }
 
     /// Takes the logins, by registry name. Skips empty entries, which are placeholders for a credential helper.
@@ -110,7 +110,7 @@ mod tests {
     #[test]
     fn parses_docker_config() {
         let json = br#"{"auths": {
-            "a": {"username": "me", "password": "pass:word"},
+            "a": {"Username": "me", "Password": "pass:word", "email": null},
             "b": {"auth": "bWU6cGFzczp3b3Jk"},
             "c": {"auth": "bWU6eA=="},
             "d": {"auth": "bWU6eA"},

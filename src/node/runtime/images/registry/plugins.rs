@@ -6,6 +6,7 @@ use super::keyring::matches;
 use super::login::Login;
 use crate::interface::CredentialProvider;
 use parking_lot::Mutex;
+use raftsman_util::go_json;
 use serde::Deserialize;
 use serde_json::json;
 use std::collections::{BTreeMap, HashMap};
@@ -54,8 +55,8 @@ pub(crate) enum CallError {
     CacheDuration { text: String },
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
 struct HelperResponse {
     username: String,
     secret: String,
@@ -71,7 +72,7 @@ pub(super) async fn run_helper(name: &str, host: &str) -> Result<Option<Login>, 
     let server = if host == "docker.io" { DOCKER_HUB_SERVER } else { host };
     let output = run(Command::new(&program).arg("get"), server.as_bytes()).await;
 
-    let HelperResponse { username, secret } = match output.and_then(|json| Ok(serde_json::from_slice(&json)?)) {
+    let HelperResponse { username, secret } = match output.and_then(|json| Ok(go_json::from_slice(&json)?)) {
         Ok(response) => response,
         // The helper protocol signals a missing entry only by this text.
         Err(CallError::Failed { output, .. }) if output.contains("credentials not found") => return Ok(None),
@@ -172,7 +173,7 @@ async fn request(provider: &CredentialProvider, image: &str) -> Result<ProvidedL
     let mut command = Command::new(&provider.program);
     command.args(&provider.args).envs(provider.env.iter().map(|(name, value)| (name, value)));
     let response = run(&mut command, request.to_string().as_bytes()).await?;
-    let response: ProviderResponse = serde_json::from_slice(&response)?;
+    let response: ProviderResponse = go_json::from_slice(&response)?;
 
     if response.api_version != provider.api_version {
         return Err(CallError::ApiVersion { requested: provider.api_version.clone(), responded: response.api_version });

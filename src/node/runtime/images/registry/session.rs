@@ -285,8 +285,9 @@ impl Session {
         }
 
         let token: Option<TokenResponse> =
-            serde_json::from_slice(&read_limited(&host, response, MAX_TOKEN_BYTES).await?).ok();
-        let token = token.and_then(|body| body.token.or(body.access_token)).filter(|token| !token.is_empty());
+            raftsman_util::go_json::from_slice(&read_limited(&host, response, MAX_TOKEN_BYTES).await?).ok();
+        let token = token
+            .and_then(|body| [body.token, body.access_token].into_iter().flatten().find(|token| !token.is_empty()));
         token.ok_or_else(|| failed(TokenError::NoToken))
     }
 }

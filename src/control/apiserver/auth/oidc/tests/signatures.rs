@@ -32,6 +32,22 @@ fn each_algorithm_verifies_only_its_own_signature() {
 }
 
 #[test]
+fn modulus_may_have_a_leading_zero() {
+    use base64::Engine as _;
+    use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+
+    let mut signed: Value = serde_json::from_str(SIGNED).unwrap();
+    let modulus = URL_SAFE_NO_PAD.decode(signed["keys"][0]["n"].as_str().unwrap()).unwrap();
+    signed["keys"][0]["n"] = URL_SAFE_NO_PAD.encode([&[0], modulus.as_slice()].concat()).into();
+    signed["keys"][0]["crv"] = Value::Null;
+
+    let keys = KeySet::parse(signed.to_string().as_bytes()).unwrap();
+    for text in signed["tokens"].as_array().unwrap() {
+        keys.verify(&Token::parse(text.as_str().unwrap()).unwrap()).unwrap();
+    }
+}
+
+#[test]
 fn rejects_unsigned_and_malformed_tokens() {
     use base64::Engine as _;
 

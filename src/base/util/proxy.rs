@@ -1,7 +1,7 @@
-//! Chooses the proxy for a server as kubectl does: the kubeconfig's `proxy-url`, or else `HTTPS_PROXY` (`HTTP_PROXY`
+//! Chooses the proxy for a server as Go programs do: a kubeconfig's `proxy-url`, or else `HTTPS_PROXY` (`HTTP_PROXY`
 //! for plain HTTP) unless the server is on loopback or matches `NO_PROXY`.
 
-use http::Uri;
+use hyper::Uri;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use ipnet::IpNet;
 use std::fmt;
@@ -14,7 +14,7 @@ pub struct InvalidProxy {
     origin: &'static str,
 }
 
-/// The proxy settings for a cluster. The default uses no proxy.
+/// Proxy settings. The default uses no proxy.
 #[derive(Clone, Default)]
 pub struct Proxies {
     kubeconfig: Option<String>,
@@ -43,22 +43,39 @@ impl Proxies {
         }
     }
 
+    /// The settings in this process's environment.
+    pub fn from_environment() -> Self {
+        Self::new(None, |name| std::env::var(name).ok())
+    }
+
     /// The proxy through which to reach `server`, if any.
     ///
     /// # Errors
     /// That proxy's URL is invalid.
     pub fn for_server(&self, server: &Uri) -> Result<Option<Intercept>, InvalidProxy> {
-        let (origin, url) = match &self.kubeconfig {
-            Some(_) => ("the kubeconfig's proxy-url", &self.kubeconfig),
-            None if self.is_exempt(server) => return Ok(None),
-            None if server.scheme_str() == Some("http") => ("HTTP_PROXY", &self.http),
-            None => ("HTTPS_PROXY", &self.https),
-        };
-        let Some(url) = url else { return Ok(None) };
-        let proxy = Matcher::builder().all(escape_credentials(url)).build().intercept(server);
+        let Some((origin, url)) = self.setting_for(server) else { return Ok(None) };
+
+        let proxy = Matcher::builder().all(url).build().intercept(server);
         let is_supported =
             |proxy: &Intercept| matches!(proxy.uri().scheme_str(), Some("http" | "https" | "socks5" | "socks5h"));
         proxy.filter(is_supported).map(Some).ok_or(InvalidProxy { origin })
+    }
+
+    /// A function from a server's URL to its proxy's, for `reqwest::Proxy::custom`.
+    pub fn into_chooser<Url: AsRef<str>>(self) -> impl Fn(&Url) -> Option<String> {
+        move |server| self.setting_for(&server.as_ref().parse().ok()?).map(|(_, url)| url)
+    }
+
+    /// The name and the URL of the setting that applies to `server`.
+    fn setting_for(&self, server: &Uri) -> Option<(&'static str, String)> {
+        let (origin, url) = match &self.kubeconfig {
+            Some(_) => ("the kubeconfig's proxy-url", &self.kubeconfig),
+            None if self.is_exempt(server) => return None,
+            None if server.scheme_str() == Some("http") => ("HTTP_PROXY", &self.http),
+            None => ("HTTPS_PROXY", &self.https),
+        };
+
+        Some((origin, escape_credentials(url.as_deref()?)))
     }
 
     /// hyper's own `NO_PROXY` matcher is not used: it knows no ports, and its `*` does not match IP addresses.
@@ -84,7 +101,7 @@ fn escape_credentials(url: &str) -> String {
 }
 
 /// The port of a URL, or else its scheme's.
-pub(crate) fn server_port(server: &Uri) -> u16 {
+pub fn server_port(server: &Uri) -> u16 {
     server.port_u16().unwrap_or(if server.scheme_str() == Some("http") { 80 } else { 443 })
 }
 
@@ -118,6 +135,18 @@ mod tests {
         let variable = |name: &str| variables.iter().find(|(key, _)| *key == name).map(|(_, value)| value.to_string());
         let proxy = Proxies::new(proxy_url.map(str::to_owned), variable).for_server(&server.parse().unwrap());
         proxy.map(|proxy| proxy.map(|proxy| proxy.uri().to_string())).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn chooser_follows_the_same_rules() {
+        let variables = [("HTTPS_PROXY", "http://me:p@ss@proxy:3128"), ("NO_PROXY", "registry:5000")];
+        let variable = |name: &str| variables.iter().find(|(key, _)| *key == name).map(|(_, value)| value.to_string());
+        let choose = Proxies::new(None, variable).into_chooser();
+
+        assert_eq!(choose(&"https://registry:5001/v2/").as_deref(), Some("http://me:p%40ss@proxy:3128"));
+        for direct in ["https://registry:5000/v2/", "https://127.0.0.1:5001/", "http://registry:5001/"] {
+            assert_eq!(choose(&direct), None, "{direct}");
+        }
     }
 
     #[test]
