@@ -5,8 +5,8 @@ import { json } from './request';
 
 const kept = new Map<string, Promise<Schemas>>();
 
-export function schemasOf(group: string, version: string): Promise<Schemas> {
-  const name = group ? `apis/${group}/${version}` : `api/${version}`;
+export function schemasOf(apiVersion: string): Promise<Schemas> {
+  const name = `${apiVersion.includes('/') ? 'apis' : 'api'}/${apiVersion}`;
   const found = kept.get(name) ?? fetched(name);
   kept.set(name, found);
   return found;

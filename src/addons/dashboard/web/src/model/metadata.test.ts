@@ -31,7 +31,14 @@ test('what the user wrote stays as written', () => {
   const yaml = (version: string) => `# mine\ndata: {a: yes, b: 010}\nmetadata: { name: a,  resourceVersion: ${version} } # too\n`;
   expect(withResourceVersion(yaml('5'), '9')).toBe(yaml('"9"'));
 
-  for (const other of ['a: b', '- a', '', 'metadata:\n  resourceVersion:\n', 'metadata:\n  resourceVersion: "5"\n a: [']) {
+  for (const other of ['a: b', '- a', '', 'metadata:\n  resourceVersion: "5"\n a: [']) {
     expect(withResourceVersion(other, '9')).toBe(other);
+  }
+});
+
+test('a removed resource version is put back', () => {
+  const texts = ['metadata:\n    name: a\n', 'metadata: {name: a}', '{"metadata": {"name": "a"}}', 'metadata:\n  resourceVersion:\n  name: a\n'];
+  for (const text of texts) {
+    expect(parse(withResourceVersion(text, '9')), text).toEqual({ metadata: { name: 'a', resourceVersion: '9' } });
   }
 });

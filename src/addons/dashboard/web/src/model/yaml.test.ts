@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { fieldOf, forPeople, placeAt } from './yaml';
+import { forPeople, placeAt } from './yaml';
 
 test('people see no managed fields', () => {
   const yaml = 'metadata:\n  managedFields:\n  - apiVersion: v1\n    fieldsV1:\n      f:x: {}\n  name: a\nspec: {}\n';
@@ -22,10 +22,4 @@ test('the cursor is in a place of the schema', () => {
   expect(place(`${pod}  restartPolicy: Al`)).toBe('spec.restartPolicy Al =');
   expect(place(`${pod}---\nsp`)).toBe(' sp');
   expect(place(`${pod}# a: comment`)).toBeUndefined();
-});
-
-test('fields are found by name', () => {
-  const yaml = 'kind: "Pod"\nmetadata:\n  labels:\n    name: no\n  name: yes\n  namespace: n # here\nspec:\n  name: no\n';
-  expect([fieldOf(yaml, 'kind'), fieldOf(yaml, 'metadata', 'name'), fieldOf(yaml, 'metadata', 'namespace')]).toEqual(['Pod', 'yes', 'n']);
-  expect(fieldOf(yaml, 'status', 'x')).toBe('');
 });

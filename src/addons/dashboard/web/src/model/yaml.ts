@@ -61,12 +61,3 @@ export function placeAt(text: string, cursor: number): Place | undefined {
   }
   return { path, begun, value: name !== undefined };
 }
-
-/** A value of the outermost level, or one below it. */
-export function fieldOf(yaml: string, name: string, inner?: string): string {
-  const value = (pattern: string, text: string) => new RegExp(`^${pattern}: *["']?([^"'\\s#]*)`, 'm').exec(text)?.[1] ?? '';
-  if (!inner) return value(name, yaml);
-  const block = new RegExp(`^${name}:.*\\n((?: +.*\\n?|\\n)*)`, 'm').exec(yaml)?.[1] ?? '';
-  const depth = /^ +/.exec(block)?.[0] ?? '';
-  return value(`${depth}${inner}`, block);
-}

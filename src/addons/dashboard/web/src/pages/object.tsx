@@ -14,7 +14,7 @@ import { Refusal } from '../parts/refusal';
 import { Related } from '../parts/related';
 import { Shell } from '../parts/shell';
 import { Usage } from '../parts/usage';
-import { Yaml } from '../parts/yaml';
+import { OrphanedDraft, Yaml } from '../parts/yaml';
 import { route, to } from '../state';
 
 const WORKLOADS = ['deployments.apps', 'statefulsets.apps', 'daemonsets.apps', 'replicasets.apps', 'replicationcontrollers', 'jobs.batch', 'cronjobs.batch'];
@@ -38,7 +38,7 @@ export function ObjectPage({ kind }: { kind: Kind }) {
   if (live.refusal.value) return <Refusal of={live.refusal.value} what={`this ${kind.kind}`} />;
   if (!item) {
     const gone = live.state.value !== 'loading';
-    return gone ? <div class="empty"><h1>{name}</h1><p>{kind.kind} not found. {logs && <a href={logs}>Search its logs</a>}</p></div> : <p class="waiting">Loading…</p>;
+    return gone ? <div class="empty"><h1>{name}</h1><p>{kind.kind} not found. {logs && <a href={logs}>Search its logs</a>}</p><OrphanedDraft path={pathOf(kind, namespace, name)} /></div> : <p class="waiting">Loading…</p>;
   }
   // A list does not say it of each.
   const object: Thing = { ...item.object, kind: kind.kind };

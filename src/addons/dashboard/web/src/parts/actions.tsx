@@ -1,16 +1,17 @@
 /** What is done to an object most often. */
 
 import { useRef, useState } from 'preact/hooks';
+import { MERGE_PATCH, remove, scaleBy } from '../api/objects';
 import { request } from '../api/request';
 import { words } from '../api/status';
 import { type Kind, idOf, pathOf } from '../model/kind';
 import { at, type Thing } from '../model/object';
 import { go } from '../state';
 
-const MERGE = 'application/merge-patch+json';
-
 export function Actions({ kind, object }: { kind: Kind; object: Thing }) {
   const dialog = useRef<HTMLDialogElement>(null);
+  const confirmedUid = useRef<string | undefined>(undefined);
+  const scaling = useRef<Promise<unknown>>(Promise.resolve());
   const [why, setWhy] = useState('');
   const { name, namespace } = object.metadata;
   const path = pathOf(kind, namespace, name);
@@ -18,14 +19,21 @@ export function Actions({ kind, object }: { kind: Kind; object: Thing }) {
     setWhy('');
     return work.then(() => true).catch((error: unknown) => { setWhy(words(error)); return false; });
   };
-  const patch = (body: unknown, part = '') =>
-    run(request(`${pathOf(kind, namespace, name, part)}?fieldManager=raftsman-dashboard`, { method: 'PATCH', type: MERGE, body: JSON.stringify(body) }));
-  const remove = async () => {
+  const patch = (body: unknown) =>
+    run(request(`${path}?fieldManager=raftsman-dashboard`, { method: 'PATCH', type: MERGE_PATCH, body: JSON.stringify(body) }));
+  const askToDelete = (): void => {
+    confirmedUid.current = object.metadata.uid;
+    dialog.current?.showModal();
+  };
+  const confirmDelete = async (): Promise<void> => {
     dialog.current?.close();
-    if (await run(request(path, { method: 'DELETE' }))) go({ page: idOf(kind) });
+    if (await run(remove(path, confirmedUid.current))) go({ page: idOf(kind) });
   };
   const replicas = Number(at(object, 'spec', 'replicas') ?? NaN);
-  const scale = (by: number) => patch({ spec: { replicas: Math.max(0, replicas + by) } }, 'scale');
+  // Each click waits for the previous one, so that all of them count.
+  const scale = (by: number): void => {
+    scaling.current = scaling.current.then(() => run(scaleBy(pathOf(kind, namespace, name, 'scale'), by)));
+  };
   const restarts = /^(deployments|statefulsets|daemonsets)\.apps$/.test(idOf(kind));
   const restart = () => patch({ spec: { template: { metadata: { annotations: { 'kubectl.kubernetes.io/restartedAt': new Date().toISOString() } } } } });
   const closed = at(object, 'spec', 'unschedulable') === true;
@@ -40,14 +48,14 @@ export function Actions({ kind, object }: { kind: Kind; object: Thing }) {
       )}
       {restarts && <button type="button" onClick={restart}>Restart</button>}
       {kind.kind === 'Node' && <button type="button" onClick={() => patch({ spec: { unschedulable: closed ? null : true } })}>{closed ? 'Uncordon' : 'Cordon'}</button>}
-      {kind.verbs.includes('delete') && <button type="button" class="danger" onClick={() => dialog.current?.showModal()}>Delete…</button>}
+      {kind.verbs.includes('delete') && <button type="button" class="danger" onClick={askToDelete}>Delete…</button>}
       {why && <p class="bad" role="alert">{why}</p>}
       <dialog ref={dialog} aria-labelledby="delete-title">
         <h2 id="delete-title">Delete {kind.kind} {name}?</h2>
         <p>{namespace && `Namespace: ${namespace}. `}Dependent resources are also deleted. This cannot be undone.</p>
         <form method="dialog" class="buttons">
           <button autofocus>Cancel</button>
-          <button type="button" class="danger" onClick={remove}>Delete</button>
+          <button type="button" class="danger" onClick={confirmDelete}>Delete</button>
         </form>
       </dialog>
     </div>

@@ -8,7 +8,8 @@ interface Props {
   label: string;
   value: string;
   change: (text: string) => void;
-  hints: (path: string[], begun: string, value: boolean) => Hint[];
+  readOnly: boolean;
+  hints: (path: string[], begun: string, value: boolean, cursor: number) => Hint[];
 }
 
 interface Offer {
@@ -27,7 +28,7 @@ const LINE = 1.5;
 const COLOURED = 100_000;
 const PARTS = /^(\s*(?:- +)*)(?:(#.*)|([^\s#:][^#:]*:)(?=\s|$)(.*)|(.*))$/;
 
-export function Editor({ label, value, change, hints }: Props) {
+export function Editor({ label, value, change, readOnly, hints }: Props) {
   const area = useRef<HTMLTextAreaElement>(null);
   const colours = useRef<HTMLPreElement>(null);
   const [offer, setOffer] = useState<Offer | null>(null);
@@ -44,7 +45,7 @@ export function Editor({ label, value, change, hints }: Props) {
     const field = area.current;
     if (!field) return;
     const place = field.selectionStart === field.selectionEnd ? placeAt(field.value, field.selectionStart) : undefined;
-    const found = place && (asked || place.begun) ? hints(place.path, place.begun, place.value) : [];
+    const found = place && (asked || place.begun) ? hints(place.path, place.begun, place.value, field.selectionStart) : [];
     // What is written out already needs no help.
     if (!place || !found.length || (found.length === 1 && found[0]!.word === place.begun)) return setOffer(null);
     const before = field.value.slice(0, field.selectionStart).split('\n');
@@ -74,6 +75,7 @@ export function Editor({ label, value, change, hints }: Props) {
   };
 
   const key = (event: KeyboardEvent) => {
+    if (readOnly) return;
     if (event.key === ' ' && event.ctrlKey) {
       event.preventDefault();
       return look(true);
@@ -110,6 +112,7 @@ export function Editor({ label, value, change, hints }: Props) {
         autocapitalize="off"
         autocomplete="off"
         wrap="off"
+        readOnly={readOnly}
         value={value}
         onInput={(event) => { change(event.currentTarget.value); look(false); }}
         onKeyDown={key}

@@ -1,63 +1,111 @@
 /** An object as YAML, to read and to change. */
 
-import { useEffect, useState } from 'preact/hooks';
-import { request, YAML } from '../api/request';
+import type { JSX } from 'preact';
+import { useEffect, useMemo, useState } from 'preact/hooks';
+import { useDraft } from '../api/drafts';
+import { loss } from '../api/link';
+import { objectClient } from '../api/objects';
 import { words } from '../api/status';
+import { parseYaml, printYaml } from '../model/document';
 import { type Kind, pathOf } from '../model/kind';
-import { withResourceVersion } from '../model/metadata';
-import type { Meta, Thing } from '../model/object';
-import { forPeople } from '../model/yaml';
-import { Draft } from './draft';
+import { merge } from '../model/merge';
+import { metadataField } from '../model/metadata';
+import type { Thing } from '../model/object';
+import { applyUpdate, type Edit, planUpdate, withoutCounters } from '../model/update';
+import { Difference, Draft, type Review } from './draft';
 
-/** Changes when somebody changes the object, and not each time that its status does, if the object can tell. */
-function stateOf(meta: Meta): string {
-  return meta.generation === undefined ? (meta.resourceVersion ?? '') : JSON.stringify({ ...meta, resourceVersion: '' });
-}
-
-export function Yaml({ kind, object }: { kind: Kind; object: Thing }) {
+export function Yaml({ kind, object }: { kind: Kind; object: Thing }): JSX.Element {
   const { name, namespace, resourceVersion } = object.metadata;
-  const state = stateOf(object.metadata);
   const path = pathOf(kind, namespace, name);
-  const [base, setBase] = useState('');
-  const [text, setText] = useState('');
-  const [why, setWhy] = useState('');
-  const [round, again] = useState(0);
-  const [read, setRead] = useState(state);
+  const client = objectClient(kind, path);
+  const [edit, setEdit] = useDraft(path);
+  const [current, setCurrent] = useState('');
+  const [loadError, setLoadError] = useState('');
 
   useEffect(() => {
-    // Who has begun to change it says when to begin anew.
-    if (text !== base && round === 0) return;
-    request(path, { accept: YAML })
-      .then((answer) => answer.text())
-      .then((yaml) => {
-        setBase(forPeople(yaml));
-        setText(forPeople(yaml));
-        setRead(state);
-        again(0);
-      })
-      .catch((error: unknown) => setWhy(words(error)));
-  }, [path, state, round]);
+    let isCancelled = false;
+    client.get().then(
+      (yaml) => {
+        if (isCancelled) return;
+        setCurrent(yaml);
+        setLoadError('');
+      },
+      (error: unknown) => isCancelled || setLoadError(words(error)),
+    );
+    return () => void (isCancelled = true);
+  }, [path, resourceVersion, !loss.value]);
 
-  const send = async (yaml: string, dry: boolean) => {
-    const query = new URLSearchParams({ fieldManager: 'raftsman-dashboard', fieldValidation: 'Strict', ...(dry && { dryRun: 'All' }) });
-    const newest = read === state && resourceVersion ? withResourceVersion(yaml, resourceVersion) : yaml;
-    const answer = await request(`${path}?${query}`, { method: 'PUT', type: YAML, accept: YAML, body: newest });
-    return forPeople(await answer.text());
+  const modification = useMemo(() => edit && current && describeModification(edit.base, current), [edit?.base, current]);
+  if (!current && !edit) return <p class={loadError ? 'bad' : 'waiting'}>{loadError || 'Loading…'}</p>;
+
+  const review = async (reviewed: Edit): Promise<Review> => {
+    const plan = await planUpdate(client, reviewed);
+    const difference = <Difference title="Dry run succeeded. Changes:" lines={plan.lines} />;
+
+    if (plan.conflicts.length) {
+      const keep = (): void => setEdit({ base: plan.current, text: merge({ base: reviewed.base, edited: reviewed.text, current: plan.current }).text });
+      return { content: <><Conflicts paths={plan.conflicts} keep={keep} />{difference}</> };
+    }
+
+    const save = async (): Promise<void> => {
+      setCurrent(await applyUpdate(client, reviewed, plan));
+      setEdit(undefined);
+    };
+    return { content: difference, save };
   };
-  const done = (yaml: string) => {
-    setBase(yaml);
-    setText(yaml);
-  };
-  if (!base) return <p class={why ? 'bad' : 'waiting'}>{why || 'Loading…'}</p>;
+
   return (
-    <>
-      {text !== base && read !== state && (
-        <div class="banner calm" role="status">
-          {name} has been modified since you started editing. <button type="button" onClick={() => again(round + 1)}>Discard changes and reload</button>
-        </div>
-      )}
+    <Draft
+      label={`YAML of ${kind.kind} ${name}`}
+      saveLabel="Save"
+      value={edit?.text ?? current}
+      change={(text) => setEdit({ base: edit?.base ?? current, text })}
+      discard={edit && (() => setEdit(undefined))}
+      review={edit && (() => review(edit))}
+      context={`${resourceVersion} ${edit?.base === current}`}
+      typeAt={() => ({ apiVersion: [kind.group, kind.version].filter(Boolean).join('/'), kind: kind.kind })}
+    >
+      {loadError && <p class="bad" role="alert">Failed to load the current version, so this text may be out of date: {loadError}</p>}
+      {modification && <p class="banner calm" role="status">{name} {modification} since you started editing. Save applies only your changes to the current version.</p>}
       {kind.kind === 'Secret' && <p class="quiet">Values in <code>data</code> are base64-encoded. Use <code>stringData</code> for plain text.</p>}
-      <Draft label={`YAML of ${kind.kind} ${name}`} value={text} change={setText} before={base} send={send} done={done} save="Save" />
-    </>
+    </Draft>
+  );
+}
+
+/** Returns an empty string if at most the status has changed. */
+function describeModification(base: string, current: string): string {
+  if (base === current) return '';
+  if (metadataField(base, 'uid') !== metadataField(current, 'uid')) return 'was deleted and created again';
+
+  return withoutStatus(base) === withoutStatus(current) ? '' : 'has been modified';
+}
+
+function withoutStatus(yaml: string): string {
+  const document = parseYaml(withoutCounters(yaml));
+  document.delete('status');
+  return printYaml(document);
+}
+
+function Conflicts({ paths, keep }: { paths: string[]; keep: () => void }): JSX.Element {
+  return (
+    <div class="banner" role="alert">
+      <strong>Conflict: these fields were also changed on the server.</strong>
+      <ul>{paths.map((path) => <li key={path}><code>{path || 'the whole object'}</code></li>)}</ul>
+      <button type="button" onClick={keep}>Keep my values</button>
+    </div>
+  );
+}
+
+/** The draft of an object that no longer exists. It returns to the editor if the object is created again. */
+export function OrphanedDraft({ path }: { path: string }): JSX.Element | null {
+  const [edit, setEdit] = useDraft(path);
+  if (!edit) return null;
+
+  return (
+    <section>
+      <h2>Unsaved changes</h2>
+      <p>You can save them if the object is created again. <button type="button" onClick={() => setEdit(undefined)}>Discard changes</button></p>
+      <pre class="value">{edit.text}</pre>
+    </section>
   );
 }
