@@ -11,11 +11,17 @@ export interface Session {
   close(): void;
 }
 
-interface Heard {
+export interface Command {
+  container: string;
+  command: string[];
+  tty: boolean;
+}
+
+export interface Heard {
   opened(): void;
   output(bytes: Uint8Array): void;
-  /** The command has ended, or never began. */
-  ended(why: string): void;
+  /** The command has ended, or never began. Without `hasExited`, it may still run. */
+  ended(why: string, hasExited: boolean): void;
 }
 
 /** A browser gives WebSockets no header: the token is one of the sub-protocols. */
@@ -24,8 +30,8 @@ export function protocols(secret: string): string[] {
   return ['v5.channel.k8s.io', ...(secret ? [`base64url.bearer.authorization.k8s.io.${base64}`] : [])];
 }
 
-export function exec(pod: string, container: string, command: string[], heard: Heard): Session {
-  const query = new URLSearchParams({ container, stdin: 'true', stdout: 'true', tty: 'true' });
+export function exec(pod: string, { container, command, tty }: Command, heard: Heard): Session {
+  const query = new URLSearchParams({ container, stdin: 'true', stdout: 'true', tty: `${tty}` });
   for (const word of command) query.append('command', word);
   const path = `${pod}/exec?${query}`;
   const socket = new WebSocket(`${location.origin.replace(/^http/, 'ws')}${path}`, protocols(token.value));
@@ -52,7 +58,7 @@ export function exec(pod: string, container: string, command: string[], heard: H
       said = status.status === 'Success' ? 'Session ended.' : (status.message ?? 'Command failed.');
     }
   };
-  socket.onclose = async () => heard.ended(said || (opened ? 'Connection lost.' : await refusal(path)));
+  socket.onclose = async () => heard.ended(said || (opened ? 'Connection lost.' : await refusal(path)), said !== '');
   return {
     type: (text) => send(STDIN!, text),
     resize: (columns, rows) => send(RESIZE!, JSON.stringify({ Width: columns, Height: rows })),
@@ -65,6 +71,9 @@ async function refusal(path: string): Promise<string> {
   try {
     await request(path);
   } catch (error) {
+    if (error instanceof Refused && error.code === 403 && !error.isFromMaster) {
+      return 'The proxy refused the terminal, as kubectl proxy does by default. Open the dashboard at a master’s address, or use kubectl exec.';
+    }
     if (!(error instanceof Refused && error.message.includes('websocket'))) return words(error);
   }
   return 'Failed to open a WebSocket connection to the master.';

@@ -6,6 +6,8 @@ import { Refused, words } from './status';
 
 export interface Loss {
   since: number;
+  /** When data last arrived before the loss. */
+  updatedAt: number;
   /** What is wrong, as a sentence goes on after the master's name. */
   why: string;
 }
@@ -35,7 +37,7 @@ async function ready(): Promise<void> {
 
 /** Why it cannot be used, from what it or nobody has said. */
 export function reason(error: unknown): string {
-  if (!(error instanceof Refused)) return 'is unreachable';
+  if (!(error instanceof Refused) || !error.isFromMaster) return 'is unreachable';
   const raft = /\[-\]\w+ failed: (.*)/.exec(error.message);
   return `is not ready: ${raft?.[1] ?? words(error)}`;
 }
@@ -48,7 +50,12 @@ async function comeBack(): Promise<void> {
       loss.value = null;
       return;
     } catch (error) {
-      loss.value = { since: loss.value?.since ?? Date.now(), why: reason(error) };
+      // The master answers, and the page asks for a new sign-in.
+      if (error instanceof Refused && error.code === 401) {
+        loss.value = null;
+        return;
+      }
+      loss.value = { since: Date.now(), updatedAt: heard.at, ...loss.value, why: reason(error) };
     }
   }
 }

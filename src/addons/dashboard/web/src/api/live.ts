@@ -2,7 +2,9 @@
 
 import { signal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
+import { refusalState, type SourceState } from '../model/coverage';
 import { keyOf, type Meta, type Thing } from '../model/object';
+import { DETAILED_PATHS } from '../model/row_details';
 import { type Column, type Row, rowsOf, type Table } from '../model/table';
 import { type Change, follow } from './follow';
 import { recovered, whileHeard } from './link';
@@ -58,6 +60,8 @@ export class Live<T extends Keyed> {
   readonly state = signal<'loading' | 'live' | 'cut' | 'refused'>('loading');
   /** Why it is refused. */
   readonly refusal = signal<Refused | null>(null);
+  /** From a failed request until a watch is open again. `state` is `live` as soon as one is attempted. */
+  private readonly isInterrupted = signal(false);
   private users = 0;
   private stop = new AbortController();
   private due = 0;
@@ -75,20 +79,29 @@ export class Live<T extends Keyed> {
     });
   }
 
+  get sourceState(): SourceState {
+    if (this.refusal.value) return refusalState(this.refusal.value);
+    if (this.isInterrupted.value) return 'stale';
+    return this.state.value === 'live' ? 'current' : 'loading';
+  }
+
+  close(): void {
+    this.stop.abort();
+    for (const [key, live] of shared) if ((live as unknown) === this) shared.delete(key);
+  }
+
   use(): () => void {
     this.users++;
     return () => {
       this.users--;
       setTimeout(() => {
-        if (this.users > 0) return;
-        this.stop.abort();
-        for (const [key, live] of shared) if ((live as unknown) === this) shared.delete(key);
+        if (this.users === 0) this.close();
       }, LINGER);
     };
   }
 
   private run(): Promise<void> {
-    const url = (more: Record<string, string>) => `${this.path}?${new URLSearchParams({ ...this.query, ...more })}`;
+    const url = (more: Record<string, string>) => `${this.path}?${new URLSearchParams({ ...more, ...this.query })}`;
     const { accept } = this.form;
     const source = {
       list: async (more: string) => {
@@ -125,6 +138,7 @@ export class Live<T extends Keyed> {
         }, PACE + this.rows.size / ROWS);
       },
       live: (is: boolean) => {
+        if (!is) this.isInterrupted.value = true;
         this.state.value = is ? 'live' : this.rows.size ? 'cut' : 'loading';
       },
     };
@@ -134,6 +148,7 @@ export class Live<T extends Keyed> {
   private async *watch(url: string): AsyncGenerator<Change<T>[]> {
     if (this.minor && CROWDED) await new Promise((end) => this.stop.signal.addEventListener('abort', end));
     const answer = await request(url, { accept: this.form.accept, signal: whileHeard(this.stop.signal) });
+    this.isInterrupted.value = false;
     for await (const some of lines(answer)) {
       yield some.filter(Boolean).map((line): Change<T> => {
         const event = JSON.parse(line) as { type: string; object: Answered & { code?: number } };
@@ -147,6 +162,11 @@ export class Live<T extends Keyed> {
 }
 
 const shared = new Map<string, Live<never>>();
+
+/** Ends all watches and drops their data, which the next user may not be allowed to see. */
+export function closeAll(): void {
+  for (const live of [...shared.values()]) live.close();
+}
 
 function useShared<T extends Keyed>(path: string, query: Record<string, string>, form: Form<T>, minor = false): Live<T> {
   const key = [form.accept, path, ...Object.entries(query).flat()].join(' ');
@@ -162,7 +182,7 @@ function useShared<T extends Keyed>(path: string, query: Record<string, string>,
 
 /** A collection as the server prints it. A `minor` one is followed only if that costs nobody else a connection. */
 export function useRows(path: string, query: Record<string, string> = {}, minor = false): Live<Row> {
-  return useShared(path, query, asRows, minor);
+  return useShared(path, DETAILED_PATHS.test(path) ? { ...query, includeObject: 'Object' } : query, asRows, minor);
 }
 
 /** A collection of whole objects: for few of them. */

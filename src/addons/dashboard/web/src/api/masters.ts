@@ -1,6 +1,7 @@
 /** The masters, told again whenever something about them has changed. */
 
 import { signal } from '@preact/signals';
+import { refusalState, type SourceState } from '../model/coverage';
 import type { Masters } from '../model/masters';
 import { pulse, recovered, whileHeard } from './link';
 import { lines, request } from './request';
@@ -10,21 +11,44 @@ export const masters = signal<Masters | null>(null);
 /** Why this user is not told. */
 export const mastersRefused = signal<Refused | null>(null);
 
-export async function followMasters(): Promise<void> {
-  for (;;) {
+/** Whether the stream has ended, so that `masters` is only the last known state. */
+export const mastersStale = signal(false);
+
+/** Runs until `session` is aborted, and then forgets what that user was told. */
+export async function followMasters(session: AbortSignal): Promise<void> {
+  session.addEventListener('abort', () => {
+    masters.value = null;
+    mastersRefused.value = null;
+    mastersStale.value = false;
+    pulse.beats = false;
+  });
+
+  while (!session.aborted) {
     try {
-      const answer = await request('/raftsman/v1/members?watch=true', { signal: whileHeard(new AbortController().signal) });
+      const answer = await request('/raftsman/v1/members?watch=true', { signal: whileHeard(session) });
       for await (const some of lines(answer)) {
         const newest = some.filter(Boolean).at(-1);
         if (newest) masters.value = JSON.parse(newest) as Masters;
+        mastersStale.value = false;
         pulse.beats = true;
       }
     } catch (error) {
+      if (session.aborted) return;
+
       if (error instanceof Refused && !error.passes) {
+        masters.value = null;
         mastersRefused.value = error;
+        pulse.beats = false;
         return;
       }
     }
+    mastersStale.value = !session.aborted;
     await recovered();
   }
+}
+
+export function mastersState(): SourceState {
+  if (mastersRefused.value) return refusalState(mastersRefused.value);
+  if (mastersStale.value) return 'stale';
+  return masters.value ? 'current' : 'loading';
 }

@@ -18,8 +18,11 @@ token.subscribe((value) => (value ? sessionStorage.setItem(KEPT, value) : sessio
 /** `address life` of the master that has answered last: behind a virtual address they take turns. */
 export const answering = signal('');
 
-/** Called with each sign of life. */
+/** When data last arrived. An error does not count: it may come from a proxy whose master is dead. */
 export const heard = { at: Date.now() };
+
+/** The number of responses with status 401. */
+export const rejections = signal(0);
 
 export interface Question {
   method?: string;
@@ -41,10 +44,13 @@ export async function request(path: string, asked: Question = {}): Promise<Respo
     if (asked.signal?.aborted) throw error;
     throw new Unreachable('unable to connect to the server');
   }
-  heard.at = Date.now();
   const master = answer.headers.get('raftsman-master');
   if (master) answering.value = master;
-  if (answer.ok) return answer;
+  if (answer.ok) {
+    heard.at = Date.now();
+    return answer;
+  }
+  if (answer.status === 401) rejections.value++;
   const text = await answer.text().catch(() => '');
   let body: unknown;
   try {
@@ -52,7 +58,9 @@ export async function request(path: string, asked: Question = {}): Promise<Respo
   } catch {
     body = { message: text.trim() };
   }
-  throw Refused.of(answer.status, body);
+  const refusal = Refused.of(answer.status, body);
+  refusal.isFromMaster = master !== null;
+  throw refusal;
 }
 
 export async function json<T>(path: string, asked?: Question): Promise<T> {

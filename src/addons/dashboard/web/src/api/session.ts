@@ -1,7 +1,7 @@
 /** Who the user is. */
 
 import { signal } from '@preact/signals';
-import { json, token } from './request';
+import { json, rejections, token } from './request';
 import { Refused } from './status';
 
 export interface User {
@@ -14,6 +14,9 @@ const NOBODY = 'system:anonymous';
 
 /** `undefined`: not known yet; `null`: nobody. */
 export const user = signal<User | null | undefined>(undefined);
+
+/** Whether the sign-in form is shown because the master no longer accepts the user's credentials. */
+export const hasExpired = signal(false);
 
 async function ask(): Promise<User> {
   const path = '/apis/authentication.k8s.io/v1/selfsubjectreviews';
@@ -29,10 +32,24 @@ export async function recognise(): Promise<void> {
     user.value = found.username === NOBODY ? null : found;
   } catch (error) {
     if (!(error instanceof Refused) || error.passes) throw error;
+    hasExpired.value = token.value !== '' || !!user.value;
     token.value = '';
     user.value = null;
   }
 }
+
+let isRechecking = false;
+
+// A 401 may also come from an aggregated API or a node, so the session ends only if the master itself rejects it.
+rejections.subscribe(() => {
+  if (!user.peek() || isRechecking) return;
+
+  isRechecking = true;
+  recognise()
+    // The master cannot tell now. The next 401 asks again.
+    .catch(() => undefined)
+    .finally(() => (isRechecking = false));
+});
 
 export async function signIn(given: string): Promise<void> {
   // Copied from a terminal it may have lines.
@@ -48,6 +65,8 @@ export async function signIn(given: string): Promise<void> {
 }
 
 export function signOut(): void {
+  hasExpired.value = false;
   token.value = '';
+  user.value = null;
   location.reload();
 }

@@ -7,6 +7,9 @@ export interface Cause {
 
 /** The server has answered, and not with what was asked for. */
 export class Refused extends Error {
+  /** False if a proxy in front of the master has answered. */
+  isFromMaster = true;
+
   constructor(
     readonly code: number,
     readonly reason: string,

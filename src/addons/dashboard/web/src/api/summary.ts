@@ -3,6 +3,7 @@
 import { useEffect, useState } from 'preact/hooks';
 import type { Thing } from '../model/object';
 import { isLarge, type NodeSummary, type PodSummary } from '../model/summary';
+import { whileHeard } from './link';
 import { json, JSON_TYPE } from './request';
 import { Refused } from './status';
 
@@ -25,12 +26,14 @@ export interface Summaries {
   nodes: Loaded<NodeSummary>;
   /** Loaded only for a large cluster, after the rest. */
   warnings: Thing[];
+  /** The last refresh failed. */
+  isStale: boolean;
 }
 
 /** Throws errors that a retry may fix. */
 async function load<T>(url: string, accept: string, signal: AbortSignal): Promise<Loaded<T>> {
   try {
-    return { value: await json<T>(url, { accept, signal }), refusal: null };
+    return { value: await json<T>(url, { accept, signal: whileHeard(signal) }), refusal: null };
   } catch (error) {
     if (error instanceof Refused && !error.passes) return { refusal: error };
     throw error;
@@ -40,6 +43,7 @@ async function load<T>(url: string, accept: string, signal: AbortSignal): Promis
 async function follow(within: string, signal: AbortSignal, publish: (summaries: Summaries) => void): Promise<void> {
   const sleep = (ms: number) => new Promise<void>((done) => setTimeout(done, ms));
   let warnings: Thing[] = [];
+  let last: Summaries = { pods: { refusal: null }, nodes: { refusal: null }, warnings, isStale: true };
   while (!signal.aborted) {
     try {
       const [pods, nodes] = await Promise.all([
@@ -47,15 +51,18 @@ async function follow(within: string, signal: AbortSignal, publish: (summaries: 
         load<NodeSummary>('/api/v1/nodes', SUMMARY, signal),
       ]);
       if (signal.aborted) return;
-      publish({ pods, nodes, warnings });
+      last = { pods, nodes, warnings, isStale: false };
+      publish(last);
       if (!isLarge(pods.value, nodes.value)) return;
       const url = `${within}/events?fieldSelector=type%3DWarning&limit=${MAX_WARNINGS}`;
       warnings = (await load<{ items: Thing[] }>(url, JSON_TYPE, signal)).value?.items ?? [];
       if (signal.aborted) return;
-      publish({ pods, nodes, warnings });
+      last = { ...last, warnings };
+      publish(last);
       do await sleep(REFRESH_INTERVAL);
       while (document.hidden && !signal.aborted);
     } catch {
+      if (!signal.aborted) publish({ ...last, isStale: true });
       await sleep(RETRY_DELAY);
     }
   }

@@ -21,7 +21,7 @@ export interface Manifest extends ObjectType {
 }
 
 /** Limits the expansion of nested aliases, which is exponential. */
-const MAX_COPIED_NODES = 50_000;
+const MAX_COPIED_NODES = 20_000;
 
 /** Throws on a syntax error, or if a document is not an object. */
 export function parseManifests(input: string): Manifest[] {

@@ -49,8 +49,11 @@ export function leaderOf(masters: Masters): Master | undefined {
   return masters.members.find((master) => master.id === masters.leader && !master.error);
 }
 
-/** Where browsers reach a master: the API's port is the same on all. */
-export function origin(master: Master, here: Pick<Location, 'protocol' | 'port'>): string {
+/**
+ * Where browsers reach a master: the API's port is the same on all. `answering` is the `host:port` that a master reported
+ * for itself. The page's own address may be a proxy's.
+ */
+export function origin(master: Master, answering: string): string {
   const host = master.address.slice(0, master.address.lastIndexOf(':'));
-  return `${here.protocol}//${host}${here.port && `:${here.port}`}`;
+  return `https://${host}${/:\d+$/.exec(answering)?.[0] ?? ''}`;
 }

@@ -25,11 +25,15 @@ export function health(status: string, ready: string): Health {
   return FINE_SOON.test(status) ? 'starting' : 'failing';
 }
 
-export function podReader(columns: Column[]): (row: Row) => PodRow {
+export function podReader(columns: Column[], now: number): (row: Row) => PodRow {
   const [status, ready, node] = ['Status', 'Ready', 'Node'].map((name) => reader(columns, name));
   return (row) => {
     const said = { status: status!(row), ready: ready!(row), node: node!(row).replace('<none>', '') };
-    return { row, ...said, health: health(said.status, said.ready) };
+    const details = row.details?.pod;
+    if (said.status === 'Running' && details && now < details.crashingUntil) return { row, ...said, health: 'failing' };
+
+    const printed = health(said.status, said.ready);
+    return { row, ...said, health: printed === 'ready' && details?.isReady === false ? 'starting' : printed };
   };
 }
 
@@ -110,5 +114,18 @@ export function explain(pod: Thing): string {
   );
   const scheduler = text(pod, 'spec', 'schedulerName');
   const waits = !text(pod, 'spec', 'nodeName') && scheduler && scheduler !== 'default-scheduler';
-  return said.find(Boolean) || (waits ? `Waiting for scheduler ${scheduler}.` : '');
+  const reason = said.find(Boolean) || (waits ? `Waiting for scheduler ${scheduler}.` : '');
+  if (reason) return reason;
+
+  if (isOverruled(pod)) return 'The pod is not ready although its containers last were. Check its node and readiness gates.';
+
+  const restarted = containers(pod).find((one) => one.runs && one.why);
+  return restarted ? `${restarted.name}: ${restarted.state}; ${restarted.why}` : '';
+}
+
+/** Whether the pod is not ready although all its containers say that they are, as they still do on a dead node. */
+export function isOverruled(pod: Thing): boolean {
+  const statuses = list(pod, 'status', 'containerStatuses');
+  const ready = list(pod, 'status', 'conditions').find((one) => text(one, 'type') === 'Ready');
+  return !!ready && text(ready, 'status') !== 'True' && statuses.length > 0 && statuses.every((one) => text(one, 'ready') === 'true');
 }

@@ -65,7 +65,7 @@ test('pods that fail alike are one problem, with what was last warned of', () =>
     event('Pod', 'web-2', 'Unhealthy', 'the newest', '2026-01-01T00:58:00Z'),
     event('Pod', 'web-2', 'Failed', 'an old one', '2026-01-01T00:01:00Z'),
   ];
-  const found = podsProblems(rows.map(podReader(columns)), warnings, NOW);
+  const found = podsProblems(rows.map(podReader(columns, NOW)), warnings, NOW);
   expect(found.map((one) => [one.what, one.why, one.pod])).toEqual([
     ['2 pods of Deployment web in x: CrashLoopBackOff', 'the newest', undefined],
     ['Pod slow in x: ContainerCreating', '', 'x/slow'],

@@ -82,11 +82,11 @@ export function nodesProblems(nodes: Thing[]): Problem[] {
 
 /** Pods that fail in the same way are one problem. */
 export function podsProblems(pods: PodRow[], warnings: Thing[], now: number): Problem[] {
-  const said = new Map<string, string>();
+  const said = new Map<string, Thing>();
   for (const event of [...warnings].sort((a, b) => lastSeen(a) - lastSeen(b))) {
     // That it is tried again later says nothing: the pod itself knows how it ended.
     const speaks = text(event, 'involvedObject', 'kind') === 'Pod' && text(event, 'reason') !== 'BackOff';
-    if (speaks) said.set(subject(event), text(event, 'message'));
+    if (speaks && now - lastSeen(event) <= NEWS) said.set(subject(event), event);
   }
   const groups = new Map<string, PodRow[]>();
   for (const pod of pods) {
@@ -94,8 +94,8 @@ export function podsProblems(pods: PodRow[], warnings: Thing[], now: number): Pr
     const age = now - Date.parse(meta.deletionTimestamp ?? meta.creationTimestamp ?? '');
     if (pod.health !== 'failing' && !(pod.health === 'starting' && age > PATIENCE)) continue;
     const of = workload(meta);
-    const key = [meta.namespace, of?.kind ?? 'Pod', of?.name ?? meta.name, pod.status].join(' ');
-    const alone = of ? key : [meta.namespace, 'alone', pod.status].join(' ');
+    const key = [meta.namespace, of?.kind ?? 'Pod', of?.name ?? meta.name, stateOfPod(pod)].join(' ');
+    const alone = of ? key : [meta.namespace, 'alone', stateOfPod(pod)].join(' ');
     const group = groups.get(alone);
     if (group) group.push(pod);
     else groups.set(alone, [pod]);
@@ -104,9 +104,9 @@ export function podsProblems(pods: PodRow[], warnings: Thing[], now: number): Pr
     const [first] = group as [PodRow, ...PodRow[]];
     const { meta } = first.row;
     const of = workload(meta);
-    const state = first.status === 'Running' ? 'running, not ready' : first.status;
+    const state = stateOfPod(first);
     const name = group.length === 1 ? `Pod ${meta.name}` : `${group.length} pods${of ? ` of ${of.kind} ${of.name}` : ''}`;
-    const why = group.map((pod) => said.get(pod.row.key)).find(Boolean) ?? '';
+    const why = group.map((pod) => causeOf(pod, said.get(pod.row.key))).find(Boolean) ?? '';
     const one = { page: 'pods', namespace: meta.namespace, name: meta.name };
     const all = { page: 'pods', scope: meta.namespace, filter: of ? `${of.name} ${first.status}` : first.status };
     return {
@@ -118,6 +118,19 @@ export function podsProblems(pods: PodRow[], warnings: Thing[], now: number): Pr
       pod: why ? undefined : first.row.key,
     };
   });
+}
+
+function stateOfPod(pod: PodRow): string {
+  if (pod.status !== 'Running') return pod.status;
+  return pod.health === 'failing' ? 'restarted after a crash' : 'running, not ready';
+}
+
+/** The pod's own explanation, and its last warning unless that is about an earlier run or an earlier pod of this name. */
+function causeOf({ row }: PodRow, warning: Thing | undefined): string {
+  const own = row.details?.pod?.why ?? '';
+  const since = Math.max(row.details?.pod?.causesSince ?? 0, Date.parse(row.meta.creationTimestamp ?? '') || 0);
+  const message = warning && lastSeen(warning) >= since ? text(warning, 'message') : '';
+  return own.includes(message) ? own : [message, own].filter(Boolean).join('; ');
 }
 
 /** What was warned of lately beside pods, which speak for themselves, the newest first. */
@@ -137,7 +150,7 @@ export function warningsProblems(warnings: Thing[], now: number): Problem[] {
 }
 
 export function lastSeen(event: Thing): number {
-  const times = [at(event, 'series', 'lastObservedTime'), event.lastTimestamp, event.eventTime, event.metadata.creationTimestamp];
+  const times = [at(event, 'series', 'lastObservedTime'), event.lastTimestamp, event.deprecatedLastTimestamp, event.eventTime, event.metadata.creationTimestamp];
   return Date.parse(String(times.find(Boolean) ?? '')) || 0;
 }
 

@@ -1,6 +1,7 @@
 /** Rows as the server prints them for people: any kind, custom ones too. */
 
-import { keyOf, type Meta } from './object';
+import { keyOf, type Meta, type Thing } from './object';
+import { detailsOf, type RowDetails } from './row_details';
 
 export type Cell = string | number | boolean | null;
 
@@ -16,13 +17,14 @@ export interface Row {
   key: string;
   cells: Cell[];
   meta: Meta;
+  details?: RowDetails;
 }
 
 /** The form that lists and events of a watch share. */
 export interface Table {
   metadata?: { resourceVersion?: string; continue?: string };
   columnDefinitions?: Column[] | null;
-  rows?: { cells: Cell[]; object: { metadata: Meta } }[] | null;
+  rows?: { cells: Cell[]; object: Thing }[] | null;
 }
 
 export function rowsOf(table: Table): Row[] {
@@ -30,7 +32,7 @@ export function rowsOf(table: Table): Row[] {
     const meta = object.metadata;
     // Most of its size, and for programs.
     delete meta.managedFields;
-    return { key: keyOf(meta), cells, meta };
+    return { key: keyOf(meta), cells, meta, details: detailsOf(object) };
   });
 }
 
@@ -40,10 +42,20 @@ export function reader(columns: Column[], name: string): (row: Row) => string {
   return (row) => String(row.cells[at] ?? '');
 }
 
+/** Whether the page computes the column's cells from a time, so that they age. */
+export function showsAge(column: string): boolean {
+  return ['Age', 'Last Seen', 'Last Schedule'].includes(column);
+}
+
+/** The time whose age a column shows; empty if there is none. */
+export function timeOf(row: Row, column: string): string {
+  return (column === 'Age' ? row.meta.creationTimestamp : row.details?.times[column]) ?? '';
+}
+
 const natural = new Intl.Collator('en', { numeric: true });
 
 export interface Order {
-  /** Of a column; empty: by namespace and name. */
+  /** Of a column; empty: events by time, others by namespace and name. */
   column: string;
   down: boolean;
 }
@@ -57,12 +69,13 @@ export function arrange(rows: Iterable<Row>, columns: Column[], filter: string, 
     const hay = [row.key, ...row.cells, ...labels].join('\n').toLowerCase();
     return words.every((word) => hay.includes(word));
   });
-  const cell = reader(columns, order.column);
+  const column = order.column || (columns[0]?.name === 'Last Seen' ? 'Last Seen' : '');
+  const cell = reader(columns, column);
   // The younger an object, the smaller its age.
-  const born = (row: Row) => -Date.parse(row.meta.creationTimestamp ?? '') || 0;
+  const born = (row: Row) => -Date.parse(timeOf(row, column)) || 0;
   const compare = (a: Row, b: Row) => {
-    if (order.column === 'Age') return born(a) - born(b);
-    return (order.column && natural.compare(cell(a), cell(b))) || natural.compare(a.key, b.key);
+    if (showsAge(column)) return born(a) - born(b);
+    return (column && natural.compare(cell(a), cell(b))) || natural.compare(a.key, b.key);
   };
   return all.sort((a, b) => (order.down ? -compare(a, b) : compare(a, b)));
 }
@@ -76,7 +89,7 @@ const AGE_WIDTH = 11;
 export function widths(columns: Column[], rows: Row[]): number[] {
   const sample = rows.slice(0, 200);
   return columns.map((column, at) => {
-    if (column.name === 'Age') return AGE_WIDTH;
+    if (showsAge(column.name)) return Math.max(AGE_WIDTH, column.name.length + 1);
     const cells = sample.map((row) => String(row.cells[at] ?? '').length);
     return Math.min(MOST, Math.max(LEAST, column.name.length + 1, ...cells));
   });

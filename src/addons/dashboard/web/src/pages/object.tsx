@@ -8,11 +8,13 @@ import { controllerOf, keyOf, type Thing } from '../model/object';
 import { Actions } from '../parts/actions';
 import { Age } from '../parts/age';
 import { Containers } from '../parts/containers';
+import { Entries } from '../parts/entries';
 import { Events } from '../parts/events';
 import { Logs } from '../parts/logs';
 import { Refusal } from '../parts/refusal';
 import { Related } from '../parts/related';
 import { Shell } from '../parts/shell';
+import { StaleNotice } from '../parts/stale_notice';
 import { Usage } from '../parts/usage';
 import { OrphanedDraft, Yaml } from '../parts/yaml';
 import { route, to } from '../state';
@@ -61,6 +63,7 @@ export function ObjectPage({ kind }: { kind: Kind }) {
         {owner && <> by {above ? <a href={to({ page: idOf(above), namespace: above.namespaced ? namespace : '', name: owner.name })}>{owner.kind} {owner.name}</a> : `${owner.kind} ${owner.name}`}</>}
         {item.meta.deletionTimestamp && <strong>; Terminating</strong>}
       </p>
+      <StaleNotice state={live.sourceState} />
       <nav class="tabs" aria-label={`Tabs for ${name}`}>
         {tabs.map(([part, title]) => (
           <a key={part} href={to({ page: id, namespace, name, tab: part })} aria-current={tab === part ? 'page' : undefined}>{title}</a>
@@ -88,6 +91,7 @@ function Details({ id, object }: { id: string; object: Thing }) {
         {labels.length > 0 && <div><dt>Labels</dt><dd class="labels">{labels.map(([key, value]) => <code key={key}>{key}={value}</code>)}</dd></div>}
       </dl>
       {id === 'pods' && <Containers pod={object} />}
+      {(id === 'configmaps' || id === 'secrets') && <Entries of={object} />}
       {(id === 'pods' || id === 'nodes') && <Usage of={object} />}
       <Related id={id} object={object} />
       {conditions.length > 0 && (

@@ -2,9 +2,11 @@
 
 import { useMemo } from 'preact/hooks';
 import { kindNamed } from '../api/kinds';
+import { loss } from '../api/link';
 import { useObjects, useRows } from '../api/live';
-import { masters, mastersRefused } from '../api/masters';
-import { type Summaries, useSummaries } from '../api/summary';
+import { masters, mastersState } from '../api/masters';
+import { type Loaded, type Summaries, useSummaries } from '../api/summary';
+import { coverageOf, refusalState, type SourceState } from '../model/coverage';
 import { NAMESPACE, PROFILES } from '../model/federation';
 import { type Kind, pathOf } from '../model/kind';
 import { type PodRow, podReader } from '../model/pod';
@@ -25,13 +27,13 @@ const MAX_LISTED_NODES = 12;
 export function Overview() {
   const within = scope.value ? `/api/v1/namespaces/${encodeURIComponent(scope.value)}` : '/api/v1';
   const summaries = useSummaries(within);
-  if (!summaries) {
+  if (!summaries || (summaries.isStale && !summaries.pods.value && !summaries.nodes.value)) {
     // Without a quorum the summaries never arrive, and these problems say why.
     const problems = masters.value ? mastersProblems(masters.value) : [];
     return (
       <div class="overview">
         <h1 class="hidden">Overview</h1>
-        {problems.length > 0 ? <Problems all={problems} well="" /> : <p class="waiting">Loading…</p>}
+        <Problems all={problems} sources={{ 'pods and nodes': summaries ? 'stale' : 'loading' }} well="" />
         <MastersPart />
       </div>
     );
@@ -40,10 +42,11 @@ export function Overview() {
 }
 
 /** A large cluster: counts, and only the nodes and pods that have problems. */
-function Summarized({ pods, nodes, warnings }: Summaries) {
+function Summarized({ pods, nodes, warnings, isStale }: Summaries) {
   const counts = pods.value;
   const things = nodes.value?.items ?? [];
-  const listed = counts ? rowsOf(counts).map(podReader(counts.columnDefinitions ?? [])) : NONE;
+  const listed = counts ? rowsOf(counts).map(podReader(counts.columnDefinitions ?? [], lately.value)).map(asUnhealthy) : NONE;
+  const stateOf = ({ refusal }: Loaded<unknown>): SourceState => (refusal ? refusalState(refusal) : isStale ? 'stale' : 'current');
   const problems = [
     ...(masters.value ? mastersProblems(masters.value) : []),
     ...nodesProblems(things),
@@ -60,7 +63,7 @@ function Summarized({ pods, nodes, warnings }: Summaries) {
   return (
     <div class="overview">
       <h1 class="hidden">Overview</h1>
-      {(counts || masters.value) && <Problems all={problems} well={summary(things.length, counts?.ready ?? 0)} />}
+      <Problems all={problems} sources={{ nodes: stateOf(nodes), pods: stateOf(pods) }} well={summary(things.length, counts?.ready)} />
       <MastersPart />
       <section aria-labelledby="nodes-title">
         <h2 id="nodes-title">Nodes and pods</h2>
@@ -81,6 +84,11 @@ function Summarized({ pods, nodes, warnings }: Summaries) {
   );
 }
 
+/** A summary lists only unhealthy pods, whatever their cells say. */
+function asUnhealthy(pod: PodRow): PodRow {
+  return pod.health === 'ready' ? { ...pod, health: 'starting' } : pod;
+}
+
 /** A small cluster: every node with its pods, kept current by watches. */
 function Drawn({ within }: { within: string }) {
   const pods = useRows(`${within}/pods`);
@@ -90,15 +98,15 @@ function Drawn({ within }: { within: string }) {
 
   // The masters are told of every other second, and there may be many thousand pods.
   const time = lately.value;
-  const all = useMemo(() => [...pods.rows.values()].map(podReader(pods.columns.value)), [pods, pods.changes.value]);
+  const all = useMemo(() => [...pods.rows.values()].map(podReader(pods.columns.value, time)), [pods, pods.changes.value, time]);
   const placed = useMemo(() => byNode(all), [all]);
   const ofObjects = useMemo(() => {
     const warnings = [...events.rows.values()].map((item) => item.object);
     return [...podsProblems(all, warnings, time), ...warningsProblems(warnings, time)];
   }, [all, events, events.changes.value, time]);
   const things = [...nodes.rows.values()].map((item) => item.object);
-  const known = pods.state.value !== 'loading' && nodes.state.value !== 'loading' && (masters.value || mastersRefused.value);
-  const sees = pods.state.value !== 'refused' || masters.value;
+  const sources = { nodes: nodes.sourceState, pods: pods.sourceState, events: events.sourceState };
+  const readyPods = pods.refusal.value ? undefined : all.filter((pod) => pod.health === 'ready').length;
   const problems = [
     ...(masters.value ? mastersProblems(masters.value) : []),
     ...nodesProblems(things),
@@ -113,14 +121,13 @@ function Drawn({ within }: { within: string }) {
   return (
     <div class="overview">
       <h1 class="hidden">Overview</h1>
-      {!known && <p class="waiting">Loading…</p>}
-      {known && sees && <Problems all={problems} well={summary(things.length, all.filter((pod) => pod.health === 'ready').length)} />}
+      <Problems all={problems} sources={sources} well={summary(things.length, readyPods)} />
       <MastersPart />
       <section aria-labelledby="nodes-title">
         <h2 id="nodes-title">Nodes and pods</h2>
         <Refusal of={nodes.refusal.value} what="nodes" />
         <Refusal of={pods.refusal.value} what="pods in all namespaces; select a namespace above" />
-        <div class="boxes">
+        <div class={sources.nodes === 'stale' || sources.pods === 'stale' ? 'boxes stale' : 'boxes'}>
           {[...names, ...others].map((name) => (
             <NodeBox key={name} name={name} node={nodes.rows.get(name)?.object} seen={!nodes.refusal.value} pods={placed.get(name) ?? NONE} />
           ))}
@@ -142,11 +149,11 @@ function byNode(pods: PodRow[]): Map<string, PodRow[]> {
   return placed;
 }
 
-function summary(nodes: number, readyPods: number): string {
+function summary(nodes: number, readyPods: number | undefined): string {
   const parts = [
     masters.value && `${masters.value.members.length} masters`,
     nodes > 0 && `${nodes} nodes`,
-    `${readyPods} pods ready`,
+    readyPods !== undefined && `${readyPods} pods ready`,
   ];
   return parts.filter(Boolean).join(', ');
 }
@@ -155,6 +162,8 @@ const SHOWN = 8;
 
 interface ProblemsProps {
   all: Problem[];
+  /** Where `all` comes from, apart from the masters. */
+  sources: Record<string, SourceState>;
   /** What to say if there are none. */
   well: string;
 }
@@ -164,17 +173,23 @@ function Problems(props: ProblemsProps) {
   return profiles ? <FederatedProblems {...props} profiles={profiles} /> : <ProblemList {...props} />;
 }
 
-function FederatedProblems({ all, well, profiles }: ProblemsProps & { profiles: Kind }) {
+function FederatedProblems({ all, sources, well, profiles }: ProblemsProps & { profiles: Kind }) {
   const live = useObjects(pathOf(profiles, NAMESPACE));
   void live.changes.value;
-  if (live.state.value === 'loading' && !all.length) return null;
 
   const ofMembers = memberProblems([...live.rows.values()].map((item) => item.object));
-  return <ProblemList all={[...all, ...ofMembers].sort((a, b) => Number(b.grave) - Number(a.grave))} well={well} />;
+  return <ProblemList all={[...all, ...ofMembers].sort((a, b) => Number(b.grave) - Number(a.grave))} sources={{ ...sources, 'federation members': live.sourceState }} well={well} />;
 }
 
-function ProblemList({ all, well }: ProblemsProps) {
-  if (!all.length) return <p class="well"><Mark tone="good" /> No problems detected: {well}.</p>;
+function ProblemList({ all, sources, well }: ProblemsProps) {
+  const coverage = coverageOf({ masters: mastersState(), ...sources }, !loss.value);
+  if (!all.length && coverage.state === 'loading') return <p class="waiting">Loading…</p>;
+  if (!all.length && coverage.state === 'known') {
+    if (!coverage.unchecked.length) return <p class="well"><Mark tone="good" /> No problems detected: {well}.</p>;
+    return <p class="well"><Mark tone="off" /> No problems in what you may view{well && `: ${well}`}. Not checked: {coverage.unchecked.join(', ')}.</p>;
+  }
+
+  const unknown = coverage.state === 'unknown' && { key: 'unknown', grave: false, what: 'Cluster state unknown', why: `${coverage.why} Anything below may be out of date.` };
   const entry = (one: Problem) => (
     <li key={one.key}>
       <Mark tone={one.grave ? 'bad' : 'wait'} />
@@ -187,7 +202,7 @@ function ProblemList({ all, well }: ProblemsProps) {
   return (
     <section class="problems" aria-labelledby="problems-title">
       <h2 id="problems-title">Problems</h2>
-      <ul>{all.slice(0, SHOWN).map(entry)}</ul>
+      <ul>{unknown && entry(unknown)}{all.slice(0, SHOWN).map(entry)}</ul>
       {all.length > SHOWN && (
         <details><summary>{all.length - SHOWN} more</summary><ul>{all.slice(SHOWN, 200).map(entry)}</ul></details>
       )}

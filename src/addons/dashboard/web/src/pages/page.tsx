@@ -2,7 +2,8 @@
 
 import { useEffect, useErrorBoundary, useRef, useState } from 'preact/hooks';
 import { discover, kindNamed, kinds } from '../api/kinds';
-import { recovered } from '../api/link';
+import { loss, recovered } from '../api/link';
+import { closeAll } from '../api/live';
 import { followMasters } from '../api/masters';
 import { recognise, user } from '../api/session';
 import { words } from '../api/status';
@@ -41,9 +42,15 @@ function SignedIn() {
   const main = useRef<HTMLElement>(null);
   const { page, namespace, name } = route.value;
   useEffect(() => {
-    void followMasters();
-    const look = (): Promise<void> => discover().catch(() => recovered().then(look));
+    const session = new AbortController();
+    void followMasters(session.signal);
+    const look = (): Promise<void> => discover().catch(() => (session.signal.aborted ? undefined : recovered().then(look)));
     void look();
+
+    return () => {
+      session.abort();
+      closeAll();
+    };
   }, []);
   const place = [page, namespace, name].join('/');
   const first = useRef(place);
@@ -61,7 +68,7 @@ function SignedIn() {
       <a class="skip" href="#main" onClick={(event) => { event.preventDefault(); main.current?.focus(); }}>Skip to content</a>
       <Header />
       <Menu />
-      <main id="main" tabIndex={-1} ref={main}>
+      <main id="main" class={loss.value ? 'stale' : undefined} tabIndex={-1} ref={main}>
         <Banner />
         <Contained key={place}><Shown /></Contained>
       </main>
@@ -71,6 +78,10 @@ function SignedIn() {
 
 function Shown() {
   const { page, name } = route.value;
+  useEffect(() => {
+    // A link may name a kind that was defined after the page loaded. If this fails, the page says that it has no such kind.
+    if (page.includes('.') && kinds.value.length && !kindNamed(page)) discover().catch(() => undefined);
+  }, [page]);
   if (page === 'overview') return <Overview />;
   if (page === 'kinds') return <KindsPage />;
   if (page === 'logs') return <LogsPage />;

@@ -1,5 +1,5 @@
-import { useState } from 'preact/hooks';
-import { signIn } from '../api/session';
+import { useEffect, useRef, useState } from 'preact/hooks';
+import { hasExpired, signIn } from '../api/session';
 import { words } from '../api/status';
 import { Brand } from '../parts/brand';
 
@@ -10,6 +10,9 @@ kubectl -n kube-system create token me`;
 export function SignIn() {
   const [token, setToken] = useState('');
   const [state, setState] = useState<{ busy?: boolean; why?: string }>({});
+  // The `autofocus` attribute works only once per page load, and the form returns when a session expires.
+  const field = useRef<HTMLInputElement>(null);
+  useEffect(() => field.current?.focus(), []);
   const submit = async (event: Event) => {
     event.preventDefault();
     setState({ busy: true });
@@ -19,6 +22,7 @@ export function SignIn() {
     <main class="sign-in">
       <Brand />
       <form onSubmit={submit}>
+        {hasExpired.value && <p class="banner" role="alert">Your session has expired or was revoked. Sign in as the same user to continue with any unsaved changes.</p>}
         <label for="token">Bearer token</label>
         <input
           id="token"
@@ -26,7 +30,7 @@ export function SignIn() {
           autocomplete="off"
           spellcheck={false}
           required
-          autofocus
+          ref={field}
           value={token}
           aria-invalid={!!state.why}
           aria-describedby="token-why token-kept"

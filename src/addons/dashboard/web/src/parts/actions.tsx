@@ -54,7 +54,7 @@ export function Actions({ kind, object }: { kind: Kind; object: Thing }) {
         <h2 id="delete-title">Delete {kind.kind} {name}?</h2>
         <p>{namespace && `Namespace: ${namespace}. `}Dependent resources are also deleted. This cannot be undone.</p>
         <form method="dialog" class="buttons">
-          <button autofocus>Cancel</button>
+          <button>Cancel</button>
           <button type="button" class="danger" onClick={confirmDelete}>Delete</button>
         </form>
       </dialog>

@@ -3,7 +3,8 @@
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { loss } from '../api/link';
 import { masters } from '../api/masters';
-import { answering, heard } from '../api/request';
+import { answering } from '../api/request';
+import { user } from '../api/session';
 import { leaderOf, origin } from '../model/masters';
 import { span } from '../model/time';
 import { now } from '../state';
@@ -24,20 +25,21 @@ export function Banner() {
 function Lost() {
   const known = masters.value;
   const virtual = known?.virtualAddress;
-  const others = (known?.members ?? []).filter((master) => !master.error && origin(master, location) !== location.origin);
+  const [address = ''] = answering.value.split(' ');
+  const others = (known?.members ?? []).filter((master) => !master.error && master.name !== answeringName());
   const since = loss.value?.since ?? now.value;
   return (
     <div class="banner" role="alert">
       <strong>{answeringName() || 'The master'} {loss.value?.why}</strong>
       <p>
-        {known ? `Last updated at ${new Date(heard.at).toLocaleTimeString()}. ` : ''}
+        {user.value && loss.value ? `Last updated at ${new Date(loss.value.updatedAt).toLocaleTimeString()}. ` : ''}
         Reconnecting automatically (disconnected for {span(now.value - since)}).
       </p>
       {others.length > 0 && (
         <p>
           You can also connect to{' '}
           {virtual && location.host !== virtual && <><a href={`https://${virtual}/${location.hash}`}>the current leader</a>, </>}
-          {others.map((master, at) => <>{at > 0 && ', '}<a href={`${origin(master, location)}/${location.hash}`}>{master.name}</a></>)}.
+          {others.map((master, at) => <>{at > 0 && ', '}<a href={`${origin(master, address)}/${location.hash}`}>{master.name}</a></>)}.
           {' '}Your browser may show a certificate warning, and you must sign in again.
         </p>
       )}

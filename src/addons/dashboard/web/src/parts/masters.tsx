@@ -1,4 +1,4 @@
-import { masters, mastersRefused } from '../api/masters';
+import { masters, mastersRefused, mastersStale } from '../api/masters';
 import { leaderOf, type Master, type Masters, stateOf } from '../model/masters';
 import { bytes } from '../model/quantity';
 import { span } from '../model/time';
@@ -7,11 +7,15 @@ import { Refusal } from './refusal';
 
 export function MastersPart() {
   const known = masters.value;
+  const isStale = mastersStale.value;
   return (
     <section aria-labelledby="masters-title">
       <h2 id="masters-title">Masters</h2>
       <Refusal of={mastersRefused.value} what="masters" />
-      {known && (
+      {known && isStale && (
+        <ul class="masters">{known.members.map((master) => <li key={master.id}><h3>{master.name}</h3><p class="state"><Mark tone="off" /> unknown</p></li>)}</ul>
+      )}
+      {known && !isStale && (
         <>
           <Leadership of={known} />
           <ul class="masters">{known.members.map((master) => <Card key={master.id} of={master} leads={master === leaderOf(known)} />)}</ul>
@@ -45,7 +49,7 @@ function Card({ of, leads }: { of: Master; leads: boolean }) {
     <li class={leads ? 'leads' : ''}>
       <h3>{of.name} <small>{leads ? 'leader' : of.voter ? 'follower' : 'learner'}</small></h3>
       <p class="state"><Mark tone={well ? 'good' : 'bad'} /> {word}</p>
-      <dl>{facts.map(([name, value]) => value && <div key={name}><dt>{name}</dt><dd>{value}</dd></div>)}</dl>
+      <dl>{facts.map(([name, value]) => value && <div key={name}><dt>{name}</dt><dd title={value}>{value}</dd></div>)}</dl>
     </li>
   );
 }

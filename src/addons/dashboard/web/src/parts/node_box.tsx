@@ -45,7 +45,7 @@ export function NodeBox({ name, node, seen, pods }: Props) {
         {picture.paths.map(([health, path]) => <path key={health} class={picture.cell > 4 ? health : `${health} tiny`} d={path} />)}
       </svg>
       <p class="caption">
-        {one ? `${one.row.meta.name}: ${one.status}, ${one.ready} ready` : <a href={to({ page: 'pods', filter: name || '<none>' })}>{counts || 'no pods'}</a>}
+        {one ? `${one.row.meta.name}: ${one.status}, ${WORDS[one.health]}` : <a href={to({ page: 'pods', filter: name || '<none>' })}>{counts || 'no pods'}</a>}
         {!one && sorted.length > MOST && `, showing the first ${MOST}`}
       </p>
     </article>

@@ -5,9 +5,10 @@ import { useRows } from '../api/live';
 import { type Kind, idOf, pathOf } from '../model/kind';
 import { podReader } from '../model/pod';
 import { arrange, type Order, type Row } from '../model/table';
-import { to } from '../state';
+import { lately, to } from '../state';
 import type { Tone } from './mark';
 import { Refusal } from './refusal';
+import { StaleNotice } from './stale_notice';
 import { Table } from './table';
 
 interface Props {
@@ -32,12 +33,12 @@ export function Rows({ kind, namespace, query, filter = '', inline, none, counte
   const size = live.rows.size;
   const known = live.state.value === 'live' || size > 0;
   useEffect(() => (known ? counted?.(rows.length, size) : undefined), [known, rows.length, size]);
-  const pod = podReader(columns);
+  const pod = podReader(columns, lately.value);
   const tone = idOf(kind) === 'pods' ? (row: Row) => TONES[pod(row).health]! : undefined;
   if (live.refusal.value) return <Refusal of={live.refusal.value} what={`${kind.plural}${kind.namespaced && !namespace ? ' in all namespaces; select a namespace above' : ''}`} />;
   if (live.state.value === 'loading' && !rows.length) return <p class="waiting">Loading…</p>;
   if (!rows.length) return <p class="empty">{live.rows.size ? 'No resources match the filter.' : none}</p>;
-  return (
+  const table = (
     <Table
       label={kind.kind}
       columns={columns}
@@ -50,4 +51,5 @@ export function Rows({ kind, namespace, query, filter = '', inline, none, counte
       inline={inline}
     />
   );
+  return <><StaleNotice state={live.sourceState} />{table}</>;
 }

@@ -1,19 +1,22 @@
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { exec } from '../api/exec';
+import { openShell, PID_SEQUENCE } from '../api/shell';
 import type { Thing } from '../model/object';
 import { containers } from '../model/pod';
 import { ContainerChoice } from './choice';
-
-/** The best shell that there is. */
-const COMMAND = ['sh', '-c', 'command -v bash >/dev/null && exec bash || exec sh'];
 
 export function Shell({ pod }: { pod: Thing }) {
   const { name, namespace = '', uid } = pod.metadata;
   const running = containers(pod).filter((one) => one.runs);
   const [chosen, choose] = useState(running[0]?.name ?? '');
+  const firstRunning = running[0]?.name;
   const [ended, setEnded] = useState('');
   const [round, again] = useState(0);
   const box = useRef<HTMLDivElement>(null);
+
+  // The tab may be opened before a container runs. Later, the choice stays, so that the last output remains readable.
+  useEffect(() => {
+    if (!chosen && firstRunning) choose(firstRunning);
+  }, [firstRunning]);
 
   useEffect(() => {
     if (!box.current || !chosen) return;
@@ -25,10 +28,14 @@ export function Shell({ pod }: { pod: Thing }) {
       .then(({ open }) => {
         if (left || !box.current) return;
         close = open(box.current, (terminal) => {
-          const session = exec(path, chosen, COMMAND, {
+          const session = openShell(path, chosen, {
             opened: () => session.resize(terminal.cols, terminal.rows),
             output: (bytes) => terminal.write(bytes),
             ended: (why) => left || setEnded(why),
+          });
+          terminal.parser.registerOscHandler(PID_SEQUENCE, (pid) => {
+            session.reportPid(pid);
+            return true;
           });
           return session;
         });
@@ -40,11 +47,12 @@ export function Shell({ pod }: { pod: Thing }) {
     };
   }, [uid, chosen, round]);
 
-  if (!chosen) return <p class="empty">This pod has no running containers.</p>;
+  if (!chosen) return <p class="empty">This pod has no running containers. The terminal opens when one starts.</p>;
+  const offered = containers(pod).filter((one) => one.runs || one.name === chosen);
   return (
     <div class="shell">
       <div class="tools">
-        {running.length > 1 && <ContainerChoice all={running} value={chosen} choose={choose} />}
+        {offered.length > 1 && <ContainerChoice all={offered} value={chosen} choose={choose} />}
         {ended && <span role="alert">{ended} <button type="button" onClick={() => again(round + 1)}>Reconnect</button></span>}
       </div>
       <div class="screen" ref={box} key={`${chosen} ${round}`} />

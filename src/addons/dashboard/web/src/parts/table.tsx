@@ -1,7 +1,8 @@
 /** A table of any length: only the rows in view are in the page. */
 
+import type { ComponentChild } from 'preact';
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
-import { type Column, type Order, type Row, widths } from '../model/table';
+import { type Column, type Order, type Row, showsAge, timeOf, widths } from '../model/table';
 import { narrow } from '../state';
 import { Age } from './age';
 import { type Tone, Mark } from './mark';
@@ -79,7 +80,7 @@ export function Table({ label, columns, rows, order, setOrder, namespaces, link,
   const wide = (row: Row, at: number) => (
     <div role="row" key={row.key} data-at={at} aria-rowindex={at + 2} style={{ gridTemplateColumns: template }}>
       {shown.flatMap(({ column, at: cell }) => {
-        const value = column.name === 'Age' ? <Age time={row.meta.creationTimestamp} /> : String(row.cells[cell] ?? '');
+        const value = cellContent(row, column.name, cell);
         const title = typeof value === 'string' ? value : undefined;
         if (cell > 0) return [<span role="cell" key={column.name} title={title}>{value}</span>];
         return [
@@ -93,7 +94,7 @@ export function Table({ label, columns, rows, order, setOrder, namespaces, link,
     const rest = shown.filter(({ column }) => column.name !== 'Age').slice(1, 4).map(({ at: cell }) => row.cells[cell]);
     return (
       <div role="row" key={row.key} data-at={at} aria-rowindex={at + 2}>
-        <span role="rowheader">{tone && <Mark tone={tone(row)} />}<a href={link(row)}>{String(row.cells[0] ?? row.meta.name)}</a></span>
+        <span role="rowheader">{tone && <Mark tone={tone(row)} />}<a href={link(row)}>{cellContent(row, columns[0]?.name ?? '', 0) || row.meta.name}</a></span>
         <span role="cell">{[namespaces && row.meta.namespace, ...rest].filter((value) => value !== false && value !== '' && value !== null).join(' · ')} · <Age time={row.meta.creationTimestamp} /></span>
       </div>
     );
@@ -118,4 +119,12 @@ export function Table({ label, columns, rows, order, setOrder, namespaces, link,
       <div class="space" role="presentation" style={{ height: `${(rows.length - last) * height}px` }} />
     </div>
   );
+}
+
+function cellContent(row: Row, column: string, index: number): ComponentChild {
+  const printed = String(row.cells[index] ?? '');
+  const time = timeOf(row, column);
+  if (!time) return printed;
+
+  return showsAge(column) ? <Age time={time} /> : <>{printed.split(' ')[0]} (<Age time={time} /> ago)</>;
 }

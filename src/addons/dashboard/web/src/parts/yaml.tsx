@@ -33,7 +33,7 @@ export function Yaml({ kind, object }: { kind: Kind; object: Thing }): JSX.Eleme
       (error: unknown) => isCancelled || setLoadError(words(error)),
     );
     return () => void (isCancelled = true);
-  }, [path, resourceVersion, !loss.value]);
+  }, [path, resourceVersion, !edit, !loss.value]);
 
   const modification = useMemo(() => edit && current && describeModification(edit.base, current), [edit?.base, current]);
   if (!current && !edit) return <p class={loadError ? 'bad' : 'waiting'}>{loadError || 'Loading…'}</p>;
