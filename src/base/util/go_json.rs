@@ -1,7 +1,7 @@
 //! Reads JSON as Go's `encoding/json` does, for documents whose authors test against Go programs: images, registry
 //! credentials and OpenID metadata. The Kubernetes API is case-sensitive, and does not use this.
 //!
-//! - A key matches a struct's field in any case, and the last of several matches wins.
+//! - A key matches a struct's field in any case, and the last of several matches wins. Objects are merged.
 //! - A null is an absent field, or an empty string, list or map.
 //!
 //! Go also gives a missing field its zero value; mark such fields `#[serde(default)]`. `#[serde(flatten)]` hides the names
@@ -20,21 +20,35 @@ use std::fmt;
 /// # Errors
 /// It is not JSON, or a value has the wrong type.
 pub fn from_slice<'de, T: Deserialize<'de>>(json: &'de [u8]) -> Result<T> {
-    T::deserialize(GoValue(serde_json::from_slice(json)?))
+    T::deserialize(GoValue::new(serde_json::from_slice(json)?))
 }
 
 /// One value of a document, still as text.
-#[derive(Clone, Copy)]
-struct GoValue<'de>(&'de RawValue);
+struct GoValue<'de> {
+    text: &'de RawValue,
+    /// Earlier values of the same field, which count only if they are objects.
+    earlier: Vec<&'de RawValue>,
+}
 
 impl<'de> GoValue<'de> {
-    fn is_null(self) -> bool {
-        self.0.get() == "null"
+    fn new(text: &'de RawValue) -> Self {
+        Self { text, earlier: Vec::new() }
+    }
+
+    fn is_null(&self) -> bool {
+        self.text.get() == "null"
     }
 
     /// An object's members in the document's order.
-    fn members(self) -> Result<Vec<(String, Self)>> {
-        if self.is_null() { Ok(Vec::new()) } else { self.0.deserialize_map(MembersVisitor) }
+    fn members(&self) -> Result<Vec<(String, Self)>> {
+        let mut members = Vec::new();
+        if !self.is_null() {
+            for object in self.earlier.iter().chain([&self.text]) {
+                members.extend(object.deserialize_map(MembersVisitor)?);
+            }
+        }
+
+        Ok(members)
     }
 }
 
@@ -50,7 +64,7 @@ impl<'de> Visitor<'de> for MembersVisitor {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> std::result::Result<Self::Value, A::Error> {
         let mut members = Vec::new();
         while let Some((key, value)) = map.next_entry()? {
-            members.push((key, GoValue(value)));
+            members.push((key, GoValue::new(value)));
         }
 
         Ok(members)
@@ -80,7 +94,7 @@ impl<'de> Deserializer<'de> for GoValue<'de> {
     type Error = Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        self.0.deserialize_any(visitor)
+        self.text.deserialize_any(visitor)
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
@@ -88,13 +102,13 @@ impl<'de> Deserializer<'de> for GoValue<'de> {
     }
 
     fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        if self.is_null() { visitor.visit_str("") } else { self.0.deserialize_string(visitor) }
+        if self.is_null() { visitor.visit_str("") } else { self.text.deserialize_string(visitor) }
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        let items = Option::<Vec<&RawValue>>::deserialize(self.0)?.unwrap_or_default();
+        let items = Option::<Vec<&RawValue>>::deserialize(self.text)?.unwrap_or_default();
 
-        SeqDeserializer::new(items.into_iter().map(GoValue)).deserialize_any(visitor)
+        SeqDeserializer::new(items.into_iter().map(GoValue::new)).deserialize_any(visitor)
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
@@ -107,13 +121,15 @@ impl<'de> Deserializer<'de> for GoValue<'de> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value> {
-        let mut known = BTreeMap::new();
-        for (key, value) in self.members()? {
-            if let Some(field) = fields.iter().find(|field| names_field(&key, field))
-                && !value.is_null()
-            {
-                known.insert(*field, value);
+        let mut known: BTreeMap<&str, Self> = BTreeMap::new();
+        for (key, mut value) in self.members()?.into_iter().filter(|(_, value)| !value.is_null()) {
+            let Some(field) = fields.iter().find(|field| names_field(&key, field)) else { continue };
+
+            if let Some(previous) = known.remove(field) {
+                value.earlier = previous.earlier;
+                value.earlier.push(previous.text);
             }
+            known.insert(field, value);
         }
 
         MapDeserializer::new(known.into_iter()).deserialize_any(visitor)
@@ -125,7 +141,7 @@ impl<'de> Deserializer<'de> for GoValue<'de> {
         variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value> {
-        self.0.deserialize_enum(name, variants, visitor)
+        self.text.deserialize_enum(name, variants, visitor)
     }
 
     forward_to_deserialize_any! {

@@ -148,19 +148,19 @@ impl LogSink for Otlp {
 /// The number of records that a successful response rejects. Receivers also respond in JSON or with a word such as `OK`, and the
 /// OpenTelemetry Collector accepts that. A web page comes from something else, such as a sign-in form at a wrong URL.
 fn rejected_records(body: &[u8]) -> Result<i64, ResponseError> {
+    if let Ok(ExportResponse { partial_success: Some(partial) }) = ExportResponse::decode(body) {
+        return Ok(partial.rejected_log_records);
+    }
     if body.trim_ascii_start().starts_with(b"<") {
         return Err(ResponseError::NotOtlp);
     }
 
-    if let Ok(json) = serde_json::from_slice::<serde_json::Value>(body) {
-        // Protobuf's JSON has two spellings of a name, and writes a 64-bit number with or without quotes.
-        let paths = ["/partialSuccess/rejectedLogRecords", "/partial_success/rejected_log_records"];
-        let count = paths.iter().find_map(|path| json.pointer(path));
-        return Ok(count.and_then(|count| count.as_i64().or_else(|| count.as_str()?.parse().ok())).unwrap_or(0));
-    }
+    // Protobuf's JSON has two spellings of a name, and writes a 64-bit number with or without quotes.
+    let json: serde_json::Value = serde_json::from_slice(body).unwrap_or_default();
+    let paths = ["/partialSuccess/rejectedLogRecords", "/partial_success/rejected_log_records"];
+    let count = paths.iter().find_map(|path| json.pointer(path));
 
-    let response = ExportResponse::decode(body).unwrap_or_default();
-    Ok(response.partial_success.map_or(0, |partial| partial.rejected_log_records))
+    Ok(count.and_then(|count| count.as_i64().or_else(|| count.as_str()?.parse().ok())).unwrap_or(0))
 }
 
 /// Whether an error's body shows that a receiver read the records. A proxy, or a server at a wrong port or path, uses

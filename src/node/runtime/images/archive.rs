@@ -67,7 +67,9 @@ pub(crate) fn load_from(
     let mut names = Vec::new();
     if let Some((digest, _)) = files.stored.get("index.json") {
         let index: Index = parse(&store.layout().read_blob(digest)?, "index.json")?;
-        for descriptor in &index.manifests {
+
+        // Of several builds under one name, the last that is loaded keeps it.
+        for descriptor in &index.candidates_worst_first() {
             load_descriptor(store, descriptor, &descriptor.annotations, MAX_INDEX_DEPTH, unpack, &mut names)?;
         }
     } else if let Some((digest, _)) = files.stored.get("manifest.json") {

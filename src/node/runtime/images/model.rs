@@ -3,6 +3,7 @@
 use crate::images::layout::digest_hex;
 use crate::interface::{ImageConfig, RuntimeError};
 use serde::{Deserialize, Serialize};
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -76,6 +77,10 @@ impl Platform {
 }
 
 impl Descriptor {
+    fn fit(&self, host: &str) -> Option<Fit> {
+        self.platform.as_ref().map_or(Some(Fit::Unspecified), |platform| platform.fit(host))
+    }
+
     /// Whether this index entry is for the host's platform. `None` if the index does not specify one; the image
     /// configuration then decides.
     pub(crate) fn matches_host(&self) -> Option<bool> {
@@ -89,9 +94,15 @@ impl Index {
         self.candidates_for(std::env::consts::ARCH)
     }
 
+    /// Like [`Self::candidates`], but best last. Entries that fit equally well keep their order.
+    pub(crate) fn candidates_worst_first(&self) -> Vec<Descriptor> {
+        let mut entries = self.candidates();
+        entries.sort_by_cached_key(|entry| Reverse(entry.fit(std::env::consts::ARCH)));
+        entries
+    }
+
     fn candidates_for(&self, host: &str) -> Vec<Descriptor> {
-        let fit =
-            |entry: &Descriptor| entry.platform.as_ref().map_or(Some(Fit::Unspecified), |platform| platform.fit(host));
+        let fit = |entry: &Descriptor| entry.fit(host);
 
         let mut entries: Vec<Descriptor> =
             self.manifests.iter().filter(|entry| fit(entry).is_some()).cloned().collect();
@@ -253,8 +264,8 @@ mod tests {
 
     #[test]
     fn keys_of_a_configuration_may_have_any_case() {
-        let json =
-            br#"{"Architecture": "s390x", "Config": {"user": "1000", "Env": null}, "RootFS": {"diff_ids": null}}"#;
+        let json = br#"{"Architecture": "s390x", "Config": {"user": "1000"}, "config": {"Env": null}, 
+            "RootFS": {"diff_ids": null}}"#;
         let config: Config = crate::images::layout::parse(json, "config").unwrap();
 
         assert_eq!(config.to_image_config().user, "1000");

@@ -1,6 +1,7 @@
 //! Evaluates whether the application survived a chaos run. Pure.
 
 use super::explain::{Evidence, InjectedFault};
+use super::inventory::OwnedPod;
 use super::scenario::Limits;
 use super::step::Time;
 use super::writes::AcknowledgedWrite;
@@ -46,9 +47,10 @@ pub fn check_lost_writes(acknowledged: usize, lost: &[AcknowledgedWrite], faults
     };
     let with_fault = |range: &[AcknowledgedWrite]| {
         let at = range.last().map_or(0.0, |write| write.at_seconds);
-        let mut later = faults.iter().filter(|fault| fault.span.recovered_at().as_secs_f64() >= at);
+        let later = faults.iter().filter(|fault| fault.span.recovered_at().as_secs_f64() >= at);
+        let hits = later.filter(|fault| !fault.pods.is_empty());
 
-        match later.find(|fault| !fault.pods.is_empty()) {
+        match hits.min_by_key(|fault| !fault.pods.iter().any(OwnedPod::may_hold_data)) {
             Some(InjectedFault { span, .. }) => {
                 format!("{}, acknowledged before the end of {}: {}", describe(range), span.name(), span.description)
             }

@@ -77,11 +77,11 @@ impl Evidence {
         periods.into_iter().map(|(first, last)| self.explain(first, last, first_response(last))).collect()
     }
 
-    /// For each fault, the longest outage in its window that no earlier fault has claimed.
+    /// For each fault, the longest outage in its window that no later fault has claimed.
     pub fn longest_of_each_fault<'a>(&self, outages: &'a [Outage]) -> Vec<&'a Outage> {
         let mut claimed: Vec<&Outage> = Vec::new();
 
-        for fault in self.faults.iter().filter(|fault| fault.span.skipped.is_none()) {
+        for fault in self.faults.iter().rev().filter(|fault| fault.span.skipped.is_none()) {
             let from = fault.span.started.as_secs_f64();
             let until = self.window_end(fault).as_secs_f64();
             let within = outages.iter().filter(|outage| from <= outage.end_seconds() && outage.start_seconds <= until);
@@ -96,7 +96,11 @@ impl Evidence {
     /// The last moment at which a fault can begin an outage: shortly after it has ended and its pods are ready again.
     fn window_end(&self, fault: &InjectedFault) -> Duration {
         let recoveries = fault.pods.iter().filter_map(|pod| self.milestones(pod, fault.span.started));
-        let recovered = recoveries.map(|recovery| recovery.ready).fold(fault.span.recovered_at(), Duration::max);
+
+        // A pod that went down much later was hit by something else.
+        let ended = fault.span.recovered_at();
+        let own = recoveries.filter(|recovery| recovery.detected <= ended.saturating_add(POD_SETTLE_PERIOD));
+        let recovered = own.map(|recovery| recovery.ready).fold(ended, Duration::max);
         let hits_only_api = fault.span.impact.api && !fault.span.impact.pods;
 
         recovered.saturating_add(if hits_only_api { API_SETTLE_PERIOD } else { POD_SETTLE_PERIOD })

@@ -41,7 +41,6 @@ pub(super) async fn fetch_keys(config: &TokenIssuer) -> Result<KeySet, Discovery
     timeout(FETCH_TIMEOUT, fetching).await.unwrap_or(Err(DiscoveryError::TimedOut))
 }
 
-/// Reads `jwks_uri` from the issuer's configuration document.
 /// The relevant fields of an issuer's configuration.
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -50,6 +49,7 @@ struct Discovery {
     jwks_uri: String,
 }
 
+/// Reads `jwks_uri` from the issuer's configuration document.
 async fn key_set_url(config: &TokenIssuer, trust: Trust<'_>) -> Result<String, DiscoveryError> {
     let url = match config.discovery_url.as_deref() {
         Some(url) if !url.is_empty() => url.to_owned(),

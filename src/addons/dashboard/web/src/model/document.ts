@@ -1,6 +1,6 @@
 /** How the dashboard parses and prints YAML. */
 
-import { type Document, type DocumentOptions, parseDocument, type ParseOptions, type SchemaOptions, type YAMLError } from 'yaml';
+import { type Document, type DocumentOptions, parseDocument, type ParseOptions, type SchemaOptions, visit, type YAMLError } from 'yaml';
 
 /**
  * The failsafe schema keeps each scalar as text, with its quoting. So only the server decides what `yes`, `0400` or `12:30`
@@ -26,7 +26,19 @@ export function syntaxError(text: string, error: YAMLError): Error {
   return new Error(`line ${linesBefore.length}, column ${(linesBefore.at(-1)?.length ?? 0) + 1}: ${problem}`, { cause: error });
 }
 
+/** Characters that YAML 1.1 forbids or takes for line breaks, and that the library prints unescaped. */
+const NEEDS_ESCAPE = /[\x7f-\x9f\u2028\u2029\ufeff\ufffe\uffff]/g;
+
 /** Prints in kubectl's layout. */
 export function printYaml(document: Document): string {
-  return document.toString({ indentSeq: false, lineWidth: 0, doubleQuotedAsJSON: true });
+  visit(document, {
+    Scalar(_, scalar) {
+      // The library's block scalars lose whitespace at the start and on a last, blank line.
+      const text = String(scalar.value);
+      if (/^\s|\n[ \t]+\n*$/.test(text) || text.search(NEEDS_ESCAPE) >= 0) scalar.type = 'QUOTE_DOUBLE';
+    },
+  });
+
+  const text = document.toString({ indentSeq: false, lineWidth: 0, doubleQuotedAsJSON: true });
+  return text.replace(NEEDS_ESCAPE, (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`);
 }

@@ -42,7 +42,8 @@ test('a Secret survives a new sign-in, but never reaches the storage', () => {
   const store = loadPage(storage, 'ann');
   store.set(SECRET, { base: 'password: old', text: 'password: new' });
   store.set(NEW_OBJECTS, { base: '', text: 'data: {password: new}' });
-  store.set(NEW_OBJECTS, { base: '', text: 'data: {password: new}\nkind: Secret\n  [' });
+  store.set(NEW_OBJECTS, { base: '', text: 'data: {password: new}\nkind: Secre\n  [' });
+  store.set('/apis/example.com/v1/works/a', { base: 'kind: Secret', text: 'kind: Secret\npassword: new' });
 
   store.openFor('ann');
   expect([store.get(SECRET)?.text, store.hasVolatile()]).toEqual(['password: new', true]);

@@ -77,5 +77,13 @@ export class DraftStore {
 
 /** Searches for words instead of parsing, because a draft is often not valid YAML. */
 function mayHoldSecret(key: string, edit: Edit): boolean {
-  return /^\/api\/v1\/namespaces\/[^/]+\/secrets\//.test(key) || /\b(Secret|SecretList|stringData)\b/.test(key === NEW_OBJECTS ? edit.text : '');
+  if (key === NEW_OBJECTS) {
+    // The kind may be misspelled, or not written yet.
+    const hasUnknownData = /\bdata"?:/.test(edit.text) && !/\bConfigMap\b/.test(edit.text);
+    return hasUnknownData || /\b(Secret|SecretList|stringData)\b/.test(edit.text);
+  }
+
+  // Other objects, such as a federation's Work, embed whole Secrets.
+  const embedsSecret = [edit.base, edit.text].some((text) => /\bkind"?:\s*"?Secret\b/.test(text));
+  return embedsSecret || /^\/api\/v1\/namespaces\/[^/]+\/secrets\//.test(key);
 }

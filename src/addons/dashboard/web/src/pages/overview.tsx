@@ -63,7 +63,7 @@ function Summarized({ pods, nodes, warnings, isStale }: Summaries) {
   return (
     <div class="overview">
       <h1 class="hidden">Overview</h1>
-      <Problems all={problems} sources={{ nodes: stateOf(nodes), pods: stateOf(pods) }} well={summary(things.length, counts?.ready)} />
+      <Problems all={problems} sources={{ nodes: stateOf(nodes), pods: stateOf(pods) }} well={`${summary(things.length, counts?.ready)}; crash loops are not checked in a cluster of this size`} />
       <MastersPart />
       <section aria-labelledby="nodes-title">
         <h2 id="nodes-title">Nodes and pods</h2>
