@@ -8,6 +8,6 @@ const SYSTEMD_RESOLV_CONF: &str = "/run/systemd/resolve/resolv.conf";
 
 /// Reads the host's current `resolv.conf`, bypassing a local stub resolver.
 pub fn host_resolv_conf() -> String {
-    let read = |path| std::fs::read_to_string(path).unwrap_or_default();
+    let read = |path| String::from_utf8_lossy(&std::fs::read(path).unwrap_or_default()).into_owned();
     choose_resolv_conf(read(HOST_RESOLV_CONF), || read(SYSTEMD_RESOLV_CONF))
 }

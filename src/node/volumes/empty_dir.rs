@@ -25,11 +25,14 @@ pub(crate) fn ensure_tmpfs(dir: &Path, size: Option<i64>) -> Result<bool, Volume
     let size = size.map(|size| format!(",size={size}")).unwrap_or_default();
     let options = format!("mode=0755{size}");
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
-    mount(Some("tmpfs"), dir, Some("tmpfs"), flags, Some(options.as_str())).map_err(|source| HostError::Mount {
-        path: dir.to_owned(),
-        file_system: "tmpfs",
-        source,
-    })?;
+    let mount_with = |options: &str| mount(Some("tmpfs"), dir, Some("tmpfs"), flags, Some(options));
+
+    // Secrets must not reach a swap device. Linux knows `noswap` from 6.4 on, and refuses it in a user namespace.
+    let mounted = match mount_with(&format!("{options},noswap")) {
+        Err(nix::errno::Errno::EINVAL) => mount_with(&options),
+        result => result,
+    };
+    mounted.map_err(|source| HostError::Mount { path: dir.to_owned(), file_system: "tmpfs", source })?;
 
     Ok(true)
 }

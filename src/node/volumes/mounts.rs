@@ -96,7 +96,7 @@ pub fn is_recursive_read_only(mount: &VolumeMount) -> bool {
     matches!(mount.recursive_read_only.as_deref(), Some("Enabled" | "IfPossible"))
 }
 
-/// Whether the volume is read-only regardless of the mount: projected content, images, and claims with `readOnly`.
+/// Whether the volume is read-only regardless of the mount: projected content, images, and claims or CSI volumes with `readOnly`.
 fn is_read_only(pod: &Pod, volume: &str) -> bool {
     let volumes = pod.spec.as_ref().and_then(|spec| spec.volumes.as_deref()).unwrap_or_default();
     let claimed = |declared: &ApiVolume| declared.persistent_volume_claim.as_ref()?.read_only;
@@ -107,6 +107,7 @@ fn is_read_only(pod: &Pod, volume: &str) -> bool {
             || declared.projected.is_some()
             || declared.image.is_some()
             || claimed(declared) == Some(true)
+            || declared.csi.as_ref().is_some_and(|csi| csi.read_only == Some(true))
     })
 }
 

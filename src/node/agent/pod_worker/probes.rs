@@ -5,7 +5,9 @@
 use super::handle::PodHandle;
 use super::{DesiredPod, WorkerContext};
 use crate::plan::{EventMessage, InstanceState, PodWorkerState, instances, is_in_post_start};
-use crate::probe::{Health, ProbeEvent, ProbeKind, ProbeResult, ProbeSettings, ProbeTasks, Prober, resolve_target};
+use crate::probe::{
+    Health, ProbeEvent, ProbeKind, ProbeResult, ProbeSettings, ProbeTasks, Prober, resolve_probe_target,
+};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Container, Probe};
 use raftsman_node_monitoring::metrics::{PodMetrics, ProbeOutcome};
@@ -110,7 +112,7 @@ impl Probes {
                     attempt,
                     kind,
                     pod_ip,
-                    target: resolve_target(container, probe),
+                    target: resolve_probe_target(container, probe),
                     parameters: ProbeSettings::from_probe(probe),
                     age: until(Timestamp::now(), since),
                     started: self.tasks.startup_gate(&container.name, attempt, started),

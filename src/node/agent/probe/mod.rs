@@ -15,5 +15,5 @@ pub use check::run_hook;
 pub use error::DownloadError;
 pub use http::download;
 pub use state::{Health, ProbeKind, ProbeResult, ProbeSettings, ResultCounter};
-pub use target::{ProbeTarget, resolve_target};
+pub use target::{ProbeTarget, resolve_probe_target, resolve_target};
 pub use worker::{ProbeEvent, ProbeTasks, Prober};

@@ -3,6 +3,7 @@
 use k8s_openapi::api::core::v1::{Container, Probe};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use raftsman_node_objects::pod::{MAX_ARG_BYTES, expand};
 
 /// The characters to percent-encode in each part of a request target.
 const QUERY_ESCAPES: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>');
@@ -65,7 +66,30 @@ fn encode_path(text: &str) -> String {
     format!("{}{}", utf8_percent_encode(path, PATH_ESCAPES), utf8_percent_encode(query, QUERY_ESCAPES))
 }
 
-/// Resolves the target of a container's probe.
+/// Like [`resolve_target`], but expands `$(NAME)` in a command. As in the kubelet, that is done for probes but not for hooks, and
+/// only with the literal values of `env`.
+///
+/// # Errors
+/// As [`resolve_target`], or an expanded argument is too long.
+pub fn resolve_probe_target(container: &Container, probe: &Probe) -> Result<ProbeTarget, String> {
+    let literal = |name: &str| {
+        let variable = container.env.iter().flatten().rfind(|variable| variable.name == name)?;
+        Some(variable.value.clone().unwrap_or_default())
+    };
+
+    match resolve_target(container, probe)? {
+        ProbeTarget::Exec(command) => {
+            let words = command.iter().map(|word| expand(word, MAX_ARG_BYTES, literal));
+            words
+                .collect::<Result<_, _>>()
+                .map(ProbeTarget::Exec)
+                .map_err(|error| format!("the probe's command: {error}"))
+        }
+        other => Ok(other),
+    }
+}
+
+/// Resolves the handler of a container's probe or hook.
 ///
 /// # Errors
 /// The port is unknown or the probe has no handler. The text is reported as the probe's result.

@@ -70,6 +70,18 @@ fn resolves_targets_and_named_ports() {
     assert!(resolve(json!({})).is_err());
 }
 
+#[test]
+fn command_of_a_probe_is_expanded_with_literal_variables() {
+    let container = json!({"name": "c", "env": [{"name": "PORT", "value": "1"}, {"name": "PORT", "value": "6379"}]});
+    let probe = json!({"exec": {"command": ["-p", "$(PORT)", "$$(PORT)", "$(hostname)"]}});
+
+    let target = super::resolve_probe_target(
+        &serde_json::from_value(container).unwrap(),
+        &serde_json::from_value(probe).unwrap(),
+    );
+    assert_eq!(target, Ok(ProbeTarget::Exec(["-p", "6379", "$(PORT)", "$(hostname)"].map(str::to_owned).into())));
+}
+
 #[tokio::test]
 async fn http_result_follows_status_code() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -49,15 +49,14 @@ fn pod_hosts(spec: &PodSpec, addresses: &[IpAddr]) -> String {
 
 /// Writes the three files, skipping those that are up to date.
 pub(crate) fn write_all(directory: &Path, spec: &PodSpec, addresses: &[IpAddr]) -> io::Result<()> {
-    let host =
-        if spec.host_network { fs::read_to_string(HOST_HOSTS_FILE).or_else(empty_if_missing)? } else { String::new() };
-    write_in_place(directory, "hosts", &hosts_content(spec, addresses, &host))?;
+    let host = if spec.host_network { fs::read(HOST_HOSTS_FILE).or_else(empty_if_missing)? } else { Vec::new() };
+    write_in_place(directory, "hosts", &hosts_content(spec, addresses, &String::from_utf8_lossy(&host)))?;
     write_in_place(directory, "hostname", &format!("{}\n", spec.nodename()))?;
     write_in_place(directory, "resolv.conf", &spec.resolv_conf)
 }
 
-fn empty_if_missing(error: io::Error) -> io::Result<String> {
-    if error.kind() == io::ErrorKind::NotFound { Ok(String::new()) } else { Err(error) }
+fn empty_if_missing(error: io::Error) -> io::Result<Vec<u8>> {
+    if error.kind() == io::ErrorKind::NotFound { Ok(Vec::new()) } else { Err(error) }
 }
 
 /// Writes without renaming, because running containers have this inode bind-mounted.

@@ -159,10 +159,13 @@ pub(crate) struct SpecInputs<'a> {
 
 /// The command line: the image's entrypoint and cmd, overridden by `command` and `args`.
 pub(crate) fn command(container: &ContainerSpec, image: &ImageConfig) -> Vec<String> {
+    // Dockerfiles reset their base image's entrypoint with `[""]`.
+    let entrypoint = if image.entrypoint == [""] { Vec::new() } else { image.entrypoint.clone() };
+
     let (mut line, rest) = match (container.command.is_empty(), container.args.is_empty()) {
         (false, _) => (container.command.clone(), &container.args),
-        (true, false) => (image.entrypoint.clone(), &container.args),
-        (true, true) => (image.entrypoint.clone(), &image.cmd),
+        (true, false) => (entrypoint, &container.args),
+        (true, true) => (entrypoint, &image.cmd),
     };
     line.extend(rest.iter().cloned());
     line

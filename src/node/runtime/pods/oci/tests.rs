@@ -99,6 +99,9 @@ fn command_and_args_replace_entrypoint_and_cmd() {
     assert_eq!(run(&[], &["a"]), "entry a");
     assert_eq!(run(&["c"], &[]), "c");
     assert_eq!(run(&["c"], &["a"]), "c a");
+
+    let reset = ImageConfig { entrypoint: vec![String::new()], ..image.clone() };
+    assert_eq!(super::command(&ContainerSpec::default(), &reset), ["cmd"]);
 }
 
 #[test]
