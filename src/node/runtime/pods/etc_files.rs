@@ -123,7 +123,7 @@ mod tests {
     #[test]
     fn host_network_pod_gets_host_entries() {
         let dir = tempfile::tempdir().unwrap();
-        let host_entries = fs::read_to_string(HOST_HOSTS_FILE).or_else(empty_if_missing).unwrap();
+        let host_entries = fs::read_to_string(HOST_HOSTS_FILE).unwrap_or_default();
         for (host_network, names) in [(true, host_entries.as_str()), (false, "127.0.0.1\tlocalhost\n")] {
             write_all(dir.path(), &PodSpec { host_network, ..PodSpec::default() }, &[]).unwrap();
             let content = fs::read_to_string(dir.path().join("hosts")).unwrap();
