@@ -3,6 +3,7 @@
 use crate::plan::gateway_api::{
     CorsFilter, Filter, GrpcMethod, HeaderModifier, MethodMatch, PathModifier, RequestMirror, RouteMatch, ValueMatch,
 };
+use crate::plan::literal_prefix::literal_prefix;
 use crate::plan::matching::{Conditions, TextMatch};
 use crate::plan::paths::PathMatch;
 use crate::plan::regex_budget::RegexBudget;
@@ -40,6 +41,33 @@ pub fn path(spec: &RouteMatch, copies: usize, budget: &mut RegexBudget<'_>) -> R
     }
 }
 
+/// Stands in for a [`path`] that is rejected, and matches at least its requests.
+pub fn widened_path(spec: &RouteMatch) -> PathMatch {
+    let text = expression(spec).unwrap_or_default();
+
+    PathMatch::StartsWith(literal_prefix(&text).to_owned())
+}
+
+/// The text of a match's path, if it is a regular expression.
+pub fn expression(spec: &RouteMatch) -> Option<String> {
+    let is_expression = |how: &Option<String>| how.as_deref() == Some("RegularExpression");
+
+    match &spec.method {
+        Some(MethodMatch::Grpc(method)) => is_expression(&method.how).then(|| grpc_expression(method)),
+        _ => spec.path.as_ref().filter(|path| is_expression(&path.how))?.value.clone(),
+    }
+}
+
+fn grpc_expression(spec: &GrpcMethod) -> String {
+    // An anchor could not match in the middle of the path.
+    let [service, method] = [&spec.service, &spec.method].map(|part| match part.as_deref() {
+        None | Some("") => "[^/]+",
+        Some(part) => part.trim_start_matches('^').trim_end_matches('$'),
+    });
+
+    format!("/(?:{service})/(?:{method})")
+}
+
 /// A gRPC request's path is `/SERVICE/METHOD`.
 fn grpc_path(spec: &GrpcMethod, copies: usize, budget: &mut RegexBudget<'_>) -> Result<PathMatch, RuleError> {
     let [service, method] = [&spec.service, &spec.method].map(|name| name.as_deref().filter(|name| !name.is_empty()));
@@ -49,12 +77,7 @@ fn grpc_path(spec: &GrpcMethod, copies: usize, budget: &mut RegexBudget<'_>) -> 
             (service, None) => return Ok(PathMatch::Prefix(format!("/{}", service.unwrap_or_default()))),
             (None, Some(method)) => format!("/[^/]+/{}", regex::escape(method)),
         },
-        Some("RegularExpression") => {
-            // An anchor could not match in the middle of the path.
-            let [service, method] = [service, method]
-                .map(|part| part.map_or("[^/]+", |part| part.trim_start_matches('^').trim_end_matches('$')));
-            format!("/(?:{service})/(?:{method})")
-        }
+        Some("RegularExpression") => grpc_expression(spec),
         Some(other) => return Err(RuleError::MethodMatchType(other.to_owned())),
     };
 
@@ -71,29 +94,44 @@ fn text_match(spec: &ValueMatch, budget: &mut RegexBudget<'_>) -> Result<TextMat
     }
 }
 
-/// Translates the method, header and query conditions of a match.
-pub fn conditions(spec: &RouteMatch, budget: &mut RegexBudget<'_>) -> Result<Conditions, RuleError> {
-    let method = match &spec.method {
-        Some(MethodMatch::Http(method)) => Some(method.parse::<Method>()),
-        _ => None,
-    };
-    let mut parsed = Conditions { method: method.transpose()?, ..Default::default() };
+/// Translates the method, header and query conditions of a match. A condition that is rejected goes to `errors`, so
+/// the result matches at least the requests that the match describes.
+pub fn conditions(spec: &RouteMatch, budget: &mut RegexBudget<'_>, errors: &mut Vec<RuleError>) -> Conditions {
+    let mut parsed = Conditions::default();
 
-    for header in &spec.headers {
-        let name = header_name(&header.name)?;
-        // Only the first match for a header name applies.
-        if parsed.headers.iter().all(|(other, _)| *other != name) {
-            parsed.headers.push((name, text_match(header, budget)?));
+    if let Some(MethodMatch::Http(method)) = &spec.method {
+        match method.parse::<Method>() {
+            Ok(method) => parsed.method = Some(method),
+            Err(error) => errors.push(error.into()),
         }
     }
 
-    for query in &spec.query_params {
-        if parsed.queries.iter().all(|(other, _)| *other != query.name) {
-            parsed.queries.push((query.name.clone(), text_match(query, budget)?));
+    for header in first_of_each_name(&spec.headers, str::eq_ignore_ascii_case) {
+        match header_name(&header.name).and_then(|name| Ok((name, text_match(header, budget)?))) {
+            Ok(condition) => parsed.headers.push(condition),
+            Err(error) => errors.push(error),
         }
     }
 
-    Ok(parsed)
+    for query in first_of_each_name(&spec.query_params, |left, right| left == right) {
+        match text_match(query, budget) {
+            Ok(expected) => parsed.queries.push((query.name.clone(), expected)),
+            Err(error) => errors.push(error),
+        }
+    }
+
+    parsed
+}
+
+/// Only the first match for a name applies.
+fn first_of_each_name(all: &[ValueMatch], is_same: fn(&str, &str) -> bool) -> Vec<&ValueMatch> {
+    let mut first: Vec<&ValueMatch> = Vec::new();
+    for spec in all {
+        if !first.iter().any(|earlier| is_same(&earlier.name, &spec.name)) {
+            first.push(spec);
+        }
+    }
+    first
 }
 
 fn header_name(text: &str) -> Result<HeaderName, RuleError> {

@@ -10,6 +10,7 @@ pub mod gateway_api;
 mod grants;
 pub mod hosts;
 pub mod ingress;
+mod literal_prefix;
 pub mod matching;
 pub mod memory;
 pub mod normalize;

@@ -8,6 +8,8 @@ use http::status::InvalidStatusCode;
 pub enum RuleError {
     #[error("unknown field {0:?}")]
     UnknownField(String),
+    #[error("malformed rule: {0}")]
+    Malformed(String),
 
     #[error("unsupported path type {0:?}; use PathPrefix, Exact or RegularExpression")]
     PathType(String),

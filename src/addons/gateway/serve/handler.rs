@@ -178,7 +178,11 @@ impl Exchange<'_> {
         }
 
         let Some(chosen) = choose_weighted(&self.route.backends) else {
-            return local_response(guard, self.unresolved_status(), "the route has no backend");
+            return local_response(
+                guard,
+                self.unresolved_status(),
+                "the route has no backend, or a rejected rule: see its Events or status",
+            );
         };
         let Some(pool) = chosen.backend.and_then(|backend| self.active.pool(backend)) else {
             let message = match self.route.name.starts_with("Ingress") {

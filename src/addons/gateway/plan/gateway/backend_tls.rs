@@ -33,6 +33,8 @@ pub struct BackendTlsPolicies<'a> {
     policies: Vec<PolicyState<'a>>,
     /// The index of the policy in effect.
     winners: BTreeMap<Target<'a>, usize>,
+    /// The Services of policies that name a port which does not exist.
+    missing_ports: BTreeMap<NamespacedName, Problem>,
     /// The indexes of the Gateways that route to each Service.
     users: BTreeMap<NamespacedName, BTreeSet<usize>>,
 }
@@ -53,7 +55,10 @@ impl<'a> BackendTlsPolicies<'a> {
             }
         }
 
-        Self { cache, policies, winners, users: BTreeMap::new() }
+        let missing_ports =
+            winners.keys().filter_map(|target| Some((target.0.clone(), missing_port(cache, target)?))).collect();
+
+        Self { cache, policies, winners, missing_ports, users: BTreeMap::new() }
     }
 
     /// The settings of the backend's policy, if it has one. With an invalid one, the backend must get no requests.
@@ -64,7 +69,12 @@ impl<'a> BackendTlsPolicies<'a> {
         }
         self.users.entry(backend.service.clone()).or_default().insert(gateway);
         let sections = [port_name(self.cache, backend), None];
-        let index = sections.into_iter().find_map(|section| self.winners.get(&(backend.service.clone(), section)))?;
+        let winner = sections.into_iter().find_map(|section| self.winners.get(&(backend.service.clone(), section)));
+        let Some(index) = winner else {
+            // A policy whose port name is misspelled may mean this port, which must not get plain text.
+            return self.missing_ports.get(&backend.service).cloned().map(Err);
+        };
+
         self.policies.get(*index).map(|state| state.tls.clone())
     }
 
@@ -78,7 +88,7 @@ impl<'a> BackendTlsPolicies<'a> {
         for (index, state) in self.policies.iter().enumerate() {
             let policy = state.policy;
             let problem = self.conflict(index, state).or_else(|| state.tls.as_ref().err().cloned());
-            let problem = problem.or_else(|| self.missing_port(state));
+            let problem = problem.or_else(|| state.targets.iter().find_map(|target| missing_port(self.cache, target)));
             let mut accepted = Condition::unless("Accepted", problem.as_ref());
             if problem.is_none() && !policy.spec.options.is_empty() {
                 accepted = accepted.ignoring(&["spec.options".to_owned()]);
@@ -113,22 +123,24 @@ impl<'a> BackendTlsPolicies<'a> {
         changes
     }
 
-    /// Requests to a port whose name is misspelled in the policy are sent as plain text, which must be visible.
-    fn missing_port(&self, state: &PolicyState<'a>) -> Option<Problem> {
-        state.targets.iter().find_map(|(service, section)| {
-            let section = (*section)?;
-            let spec = self.cache.services.get(service)?.spec.as_ref()?;
-            let exists = spec.ports.iter().flatten().any(|port| port.name.as_deref() == Some(section));
-            (!exists).then(|| ("TargetNotFound", format!("Service {service} has no port named {section:?}")))
-        })
-    }
-
     fn conflict(&self, index: usize, state: &PolicyState<'a>) -> Option<Problem> {
         state.targets.iter().find_map(|target| {
             let winner = self.policies.get(self.winners.get(target).copied().filter(|winner| *winner != index)?)?;
             Some(("Conflicted", format!("the older policy {} applies to Service {}", winner.name, target.0)))
         })
     }
+}
+
+fn missing_port(cache: &ObjectCache, (service, section): &Target<'_>) -> Option<Problem> {
+    let section = (*section)?;
+    let spec = cache.services.get(service)?.spec.as_ref()?;
+    if spec.ports.iter().flatten().any(|port| port.name.as_deref() == Some(section)) {
+        return None;
+    }
+
+    let message =
+        format!("Service {service} has no port named {section:?}, so its ports without a policy get no requests");
+    Some(("TargetNotFound", message))
 }
 
 impl<'a> PolicyState<'a> {

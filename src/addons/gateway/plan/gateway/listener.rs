@@ -149,10 +149,10 @@ impl<'a> ListenerState<'a> {
         self.is_valid() && !self.sockets.is_empty()
     }
 
-    /// Whether the listener's hosts are withheld from the Gateway's less specific listeners. Those of one that should
-    /// validate clients are, even if it is not served.
+    /// Whether the listener's hosts are withheld from the Gateway's less specific listeners. That includes one that is
+    /// not served because its certificate is unusable or it cannot validate clients.
     pub fn reserves_hosts(&self) -> bool {
-        self.is_served() || self.validation.is_some()
+        (self.is_accepted() && !self.sockets.is_empty()) || self.validation.is_some()
     }
 
     pub fn client_check(&self) -> Option<&ClientCheck> {
@@ -184,7 +184,7 @@ impl<'a> ListenerState<'a> {
     /// Closes the connections of a TLS listener that none of its routes takes. They would otherwise go to a less specific
     /// listener. A port without HTTPS also closes those for unknown hosts. Call this after the routes have been added.
     pub fn close_unrouted(&self, all: &[Self], draft: &mut TableBuilder) {
-        if self.listener.protocol == "TLS" && self.is_served() {
+        if self.listener.protocol == "TLS" && self.reserves_hosts() {
             draft.set_namespace(&self.owner.name.namespace);
             let route = draft.add_route(Route::default());
             let stream = Stream { route, terminate: false };

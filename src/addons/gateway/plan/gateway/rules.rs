@@ -6,7 +6,7 @@ use crate::plan::filters::{self, Filters};
 use crate::plan::gateway::backend_tls::BackendTlsPolicies;
 use crate::plan::gateway::routes::{Attachment, Attachments, NamedRoute, Origin};
 use crate::plan::gateway_api::{
-    BackendRef, ObjectReference, RequestMirror, RouteKind, RouteMatch, RouteObject, RouteRule,
+    BackendRef, MethodMatch, ObjectReference, RequestMirror, RouteKind, RouteMatch, RouteObject, RouteRule,
 };
 use crate::plan::grants::may_refer;
 use crate::plan::paths::{PathMatch, Rule};
@@ -63,7 +63,6 @@ impl RulePlanner<'_, '_> {
     /// Adds a rule. A rule with unsupported filters responds with an error, because it must not be served without them.
     fn add_rule(&mut self, index: usize, rule: &RouteRule) -> Result<(), RuleError> {
         let attachments = self.attachments;
-        let name = format!("{} {}", self.route.kind.name(), self.route.name);
 
         let mut result = Ok(());
         // Indexed like the origins.
@@ -71,9 +70,9 @@ impl RulePlanner<'_, '_> {
         for origin in &attachments.origins {
             let route = self.table_route(rule, origin).unwrap_or_else(|error| {
                 result = Err(error);
-                Route { policies: origin.policies.clone(), ..Route::default() }
+                failing_route(origin)
             });
-            routes.push((self.draft.add_route(Route { name: name.clone(), ..route }), origin));
+            routes.push((self.add_route(route), origin));
         }
 
         if !matches!(self.route.kind, RouteKind::Http | RouteKind::Grpc) {
@@ -87,10 +86,17 @@ impl RulePlanner<'_, '_> {
         let all = [RouteMatch::default()];
         let matches = if rule.matches.is_empty() { all.as_slice() } else { &rule.matches };
         for (item, spec) in matches.iter().enumerate() {
-            self.add_match(spec, &routes, RuleIndex { rule: index, item })?;
+            let added = self.add_match(spec, &routes, RuleIndex { rule: index, item });
+            result = result.and(added);
         }
 
         result
+    }
+
+    fn add_route(&mut self, route: Route) -> usize {
+        let name = format!("{} {}", self.route.kind.name(), self.route.name);
+
+        self.draft.add_route(Route { name, ..route })
     }
 
     fn table_route(&mut self, rule: &RouteRule, origin: &Origin) -> Result<Route, RuleError> {
@@ -119,17 +125,38 @@ impl RulePlanner<'_, '_> {
         })
     }
 
+    /// A match that is rejected in part is widened, and responds with an error. Dropping it would send its requests to
+    /// a less specific rule, which may lack the filters or the backend that protect them.
     fn add_match(&mut self, spec: &RouteMatch, routes: &[(usize, &Origin)], index: RuleIndex) -> Result<(), RuleError> {
         let attachments = self.attachments;
-        let path = filters::path(spec, attachments.all.len(), &mut self.draft.regex_budget())?;
-        let when = filters::conditions(spec, &mut self.draft.regex_budget())?;
+        let mut errors = Vec::new();
 
+        let path = filters::path(spec, attachments.all.len(), &mut self.draft.regex_budget()).unwrap_or_else(|error| {
+            errors.push(error);
+            filters::widened_path(spec)
+        });
+        let when = filters::conditions(spec, &mut self.draft.regex_budget(), &mut errors);
+
+        let is_widened = !errors.is_empty();
+        let mut routes = routes.to_vec();
+        if is_widened {
+            for (route, origin) in &mut routes {
+                *route = self.add_route(failing_route(origin));
+            }
+        }
+
+        // A widened match keeps the precedence of the one that was written.
+        let pattern_length = match &path {
+            PathMatch::Pattern(pattern) => pattern.len(),
+            PathMatch::StartsWith(_) => filters::expression(spec).map_or(usize::MAX, |expression| expression.len()),
+            PathMatch::Exact(_) | PathMatch::Prefix(_) => 0,
+        };
         let rank = Rank {
             default: false,
-            pattern: Reverse(if let PathMatch::Pattern(pattern) = &path { pattern.len() } else { 0 }),
-            method: Reverse(when.method.is_some()),
-            headers: Reverse(when.headers.len()),
-            queries: Reverse(when.queries.len()),
+            pattern: Reverse(pattern_length),
+            method: Reverse(matches!(spec.method, Some(MethodMatch::Http(_)))),
+            headers: Reverse(if is_widened { spec.headers.len() } else { when.headers.len() }),
+            queries: Reverse(if is_widened { spec.query_params.len() } else { when.queries.len() }),
             created: created(&self.route.object.metadata),
             name: self.route.name.clone(),
             index,
@@ -149,7 +176,7 @@ impl RulePlanner<'_, '_> {
             });
         }
 
-        Ok(())
+        errors.into_iter().next().map_or(Ok(()), Err)
     }
 
     fn weighted(&mut self, reference: &BackendRef, origin: &Origin) -> Result<WeightedBackend, RuleError> {
@@ -227,8 +254,17 @@ impl RulePlanner<'_, '_> {
     }
 }
 
+/// A route without backends, whose requests get an error.
+fn failing_route(origin: &Origin) -> Route {
+    Route { policies: origin.policies.clone(), ..Route::default() }
+}
+
 /// Rejects unknown fields: ignoring a misspelled `match:` or `filter:` would expose more than the author intended.
 fn check_fields(rule: &RouteRule) -> Result<(), RuleError> {
+    if let Some(error) = &rule.decode_error {
+        return Err(RuleError::Malformed(error.clone()));
+    }
+
     let in_rule = rule.other.keys().filter(|field| *field != "name" && !IGNORED_FIELDS.contains(&field.as_str()));
     let mut unknown = in_rule.chain(rule.matches.iter().flat_map(|spec| spec.other.keys()));
     unknown.next().map_or(Ok(()), |field| Err(RuleError::UnknownField(field.clone())))

@@ -2,7 +2,7 @@
 
 use crate::plan::gateway_api::ObjectReference;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -54,7 +54,23 @@ pub struct RouteSpec {
     /// Kept as raw JSON, because the status echoes each reference.
     pub parent_refs: Vec<Value>,
     pub hostnames: Vec<String>,
+    #[serde(deserialize_with = "decode_rules")]
     pub rules: Vec<RouteRule>,
+}
+
+/// Keeps a malformed rule with its matches. An error would make the whole route absent, and other routes would get its
+/// requests.
+fn decode_rules<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<RouteRule>, D::Error> {
+    let decode = |rule: &Value| {
+        RouteRule::deserialize(rule).unwrap_or_else(|error| RouteRule {
+            // Without matches, a rule covers every request.
+            matches: Vec::deserialize(&rule["matches"]).unwrap_or_default(),
+            decode_error: Some(error.to_string()),
+            ..RouteRule::default()
+        })
+    };
+
+    Ok(Vec::<Value>::deserialize(deserializer)?.iter().map(decode).collect())
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -66,6 +82,8 @@ pub struct RouteRule {
     pub filters: Vec<Filter>,
     pub backend_refs: Vec<BackendRef>,
     pub timeouts: Option<Timeouts>,
+    #[serde(skip)]
+    pub decode_error: Option<String>,
     /// Fields that the proxy does not read, including misspelled ones if the CRD preserves them.
     #[serde(flatten)]
     pub other: BTreeMap<String, Value>,

@@ -30,6 +30,8 @@ pub struct Options {
     pub passthrough: bool,
     pub use_regex: bool,
     pub rewrite_target: Option<RewriteTarget>,
+    /// The paths get 503: without the rewrite, clients would reach paths of the backend that it keeps them from.
+    pub invalid_rewrite: bool,
     pub upstream_host: Option<HeaderValue>,
     pub forwarded_prefix: Option<HeaderValue>,
     pub ssl_redirect: Option<bool>,
@@ -53,12 +55,12 @@ impl Options {
             force_ssl_redirect: flag("force-ssl-redirect") == Some(true),
             www_redirect: flag("from-to-www-redirect") == Some(true),
             canary: flag("canary") == Some(true),
-            rewrite_target: reader.lenient("rewrite-target", RewriteTarget::parse),
             upstream_host: reader.lenient("upstream-vhost", header_value),
             forwarded_prefix: reader.lenient("x-forwarded-prefix", header_value),
             policy_bytes,
             ..Self::default()
         };
+        options.read_rewrite_target(&mut reader);
         if options.canary {
             reader
                 .invalid
@@ -121,6 +123,18 @@ impl Options {
     fn deny(&mut self, reason: &'static str, message: String) {
         self.denied = true;
         self.warnings.push((reason, message));
+    }
+
+    fn read_rewrite_target(&mut self, reader: &mut Reader<'_>) {
+        match reader.strict("rewrite-target", RewriteTarget::parse) {
+            Ok(target) => self.rewrite_target = target,
+            Err(error) => {
+                reader.invalid.push(format!("{error}, so the paths of this Ingress get 503"));
+                self.invalid_rewrite = true;
+                // Any target makes the paths expressions.
+                self.use_regex = true;
+            }
+        }
     }
 
     fn read_backend_protocol(&mut self, reader: &mut Reader<'_>, scope: Scope<'_>) -> Result<(), String> {

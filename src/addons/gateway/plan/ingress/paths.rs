@@ -46,6 +46,11 @@ pub fn is_expression(text: &str) -> bool {
     text.contains(['(', '[', '*', '+', '?', '$', '|'])
 }
 
+/// Whether the path has no special character, except for dots, which its author means literally.
+pub fn is_plain(text: &str) -> bool {
+    text.chars().all(|next| next.is_ascii_alphanumeric() || "/-_~.".contains(next))
+}
+
 /// The length above which a prefix takes precedence over the path's pattern. A literal path also yields to the same
 /// prefix, so that the oldest Ingress with that path wins.
 pub fn yields_above(text: &str) -> usize {
@@ -105,40 +110,6 @@ impl RewriteTarget {
         match &self.redirect {
             Some(redirect) => route.redirect = Some(Redirect { path, ..redirect.clone() }),
             None => route.rewrite.path = path,
-        }
-    }
-}
-
-/// Returns text that every match of the expression starts with. The expression may be invalid, so it is not parsed, and
-/// the result may be shorter than necessary.
-pub fn literal_prefix(expression: &str) -> &str {
-    const QUANTIFIERS: [char; 4] = ['?', '*', '+', '{'];
-    // An alternative may start differently. A quantified `)` may close the group that `pattern` adds.
-    if expression.contains('|') || expression.split(')').skip(1).any(|rest| rest.starts_with(QUANTIFIERS)) {
-        return "";
-    }
-    let rest = expression.trim_start_matches(|next: char| next.is_ascii_alphanumeric() || "/-_~".contains(next));
-    // A quantifier may make the character before it optional.
-    let end = (expression.len() - rest.len()).saturating_sub(usize::from(rest.starts_with(QUANTIFIERS)));
-    expression.get(..end).unwrap_or_default()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::literal_prefix;
-
-    #[test]
-    fn literal_prefix_starts_every_match() {
-        for (expression, expected) in [
-            ("/admin/([0-9]+)", "/admin/"),
-            ("/v1.0/(", "/v1"),
-            ("/users?", "/user"),
-            ("/ab{0}$", "/a"),
-            ("/a|/b", ""),
-            ("/a)?(/b", ""),
-            ("*", ""),
-        ] {
-            assert_eq!(literal_prefix(expression), expected, "{expression}");
         }
     }
 }

@@ -7,8 +7,9 @@ use crate::plan::ingress::external_auth::Scope;
 use crate::plan::ingress::hosts::{HostSettings, paths, rule_host, rules, tls_entries, tls_hosts};
 use crate::plan::ingress::options::{Options, has_effect};
 use crate::plan::ingress::paths::{
-    is_acme_challenge, is_expression, literal_prefix, path_match, pattern, rewrite_target, yields_above,
+    is_acme_challenge, is_expression, is_plain, path_match, pattern, rewrite_target, yields_above,
 };
+use crate::plan::literal_prefix::literal_prefix;
 use crate::plan::matching::Conditions;
 use crate::plan::paths::{PathMatch, Rule};
 use crate::plan::regex_budget::RejectedRegex;
@@ -140,6 +141,9 @@ impl<'a> Planner<'a, '_> {
         let is_challenge = is_acme_challenge(path, self.options);
         let added = if is_challenge { HostPolicies::default() } else { self.host_policies(host) };
         let mut route = self.route(host, added, &path.backend);
+        if self.options.invalid_rewrite {
+            route.backends.clear();
+        }
 
         if let Some(pattern) = pattern(path, self.options, self.nginx_defaults) {
             let position = Position::Pattern { index, length: text.len(), yields_above: yields_above(text) };
@@ -156,12 +160,21 @@ impl<'a> Planner<'a, '_> {
                         self.add(host, &PathMatch::Pattern(pattern), route.clone(), position);
                     }
                 }
+                // A plain path stands for its own continuations, which need no expression.
+                Err(_) if target.is_none() && is_plain(text) && !route.restricts_access() => {
+                    self.add(host, &PathMatch::StartsWith(text.to_owned()), route.clone(), position);
+                }
                 Err(error) => {
-                    self.warn_about_pattern(&error, route.restricts_access());
-                    if route.restricts_access() {
-                        // Fails closed: the replacement matches all that the expression would, at the same precedence.
-                        let replacement = PathMatch::StartsWith(literal_prefix(text).to_owned());
-                        self.add(host, &replacement, Route { denied: true, ..route.clone() }, position);
+                    let denied = route.restricts_access();
+                    self.warn_about_pattern(&error, denied);
+
+                    // Fails closed: the replacement matches all that the expression would, at the same precedence.
+                    let replacement = PathMatch::StartsWith(literal_prefix(text).to_owned());
+                    self.add(host, &replacement, Route { denied, backends: Vec::new(), ..route.clone() }, position);
+
+                    // The literal path would reach the backend without being rewritten.
+                    if target.is_some() {
+                        route.backends.clear();
                     }
                 }
             }
@@ -188,13 +201,10 @@ impl<'a> Planner<'a, '_> {
             return;
         }
 
-        let effect = if restricted {
-            "all requests that start with their literal prefix get 403, which may be the whole host"
-        } else {
-            "they are matched literally and not rewritten"
-        };
+        let status = if restricted { 403 } else { 503 };
         let message = format!(
-            "Some paths cannot be used as regular expressions, so {effect}. Replace them with Prefix paths. First error: {error}"
+            "Some paths cannot be used as regular expressions, so all requests that start with their literal prefix get \
+             {status}, which may be the whole host. Replace them with Prefix paths. First error: {error}"
         );
         self.warn(REASON, message);
     }

@@ -198,7 +198,7 @@ fn reports_unsupported_values() {
 fn regular_expressions_of_a_namespace_have_a_memory_budget() {
     // The expression compiles to far more than 64 KiB, once for each host.
     let hosts: Vec<String> = (0..2000).map(|number| format!("h{number}")).collect();
-    let large = "{ path: { type: RegularExpression, value: '/a{8000}' } }";
+    let large = "{ path: { type: RegularExpression, value: '/a/a{8000}' } }";
     let spec = format!(
         "  hostnames: [{}]\n  rules:\n  - matches: [{large}]\n  - matches: [{{ path: {{ value: /b }} }}]\n    \
          backendRefs: [{{ name: web, port: 2 }}]",
@@ -235,7 +235,7 @@ spec:
     // Syntax errors are the quickest way to fill the budget.
     let invalid = "  - matches: [{ path: { type: RegularExpression, value: '(' } }]\n".repeat(MAX_EXPRESSIONS);
     let plan = plan_with_gateway(&[dated("old", 2023, &invalid), dated("new", 2024, "")].join("---"));
-    assert_eq!(["x/old/7", "x/new/7"].map(|request| lookup(&plan, request)), ["1", ""]);
+    assert_eq!(["x/old/7", "x/new/7"].map(|request| lookup(&plan, request)), ["1", "-"]);
 
     let status = &plan.statuses.iter().find(|change| change.name.name == "new").unwrap().status;
     assert_eq!(condition(&status["parents"][0]["conditions"], "Accepted"), "!UnsupportedValue");

@@ -231,6 +231,7 @@ fn backend_tls_policy_that_cannot_take_effect_is_not_accepted() {
     ] {
         let plan = plan_of(&[&gateway("", HTTP, ""), &route("HTTPRoute", "a", TO_WEB), &ca("default"), &policy]);
         assert_eq!(policy_condition(&plan, "a", "Accepted"), reason);
+        assert_eq!(lookup(&plan, "x/"), "-", "the backend gets no plain text");
     }
 }
 
@@ -270,4 +271,56 @@ fn udp_and_tcp_share_a_port_number() {
     };
     assert_eq!([own(53), udp].map(pod_port), [1053, 2053]);
     assert_eq!(route_condition(&plan, "udproutes", "b", "ResolvedRefs"), "!BackendNotFound", "its port is TCP");
+}
+
+#[test]
+fn a_rejected_match_keeps_its_requests_from_other_rules() {
+    let invalid = "type: RegularExpression, value: '('";
+
+    for rejected in [
+        "path: { type: RegularExpression, value: '^/admin/(?!x)' }".to_owned(),
+        format!("path: {{ value: /admin }}, headers: [{{ name: a, {invalid} }}]"),
+        format!("path: {{ value: /admin }}, queryParams: [{{ name: a, {invalid} }}]"),
+        "path: { value: /admin }, headers: [{ name: 'a b', value: c }]".to_owned(),
+        "path: { value: /admin }, headers: [{ name: a, type: Suffix, value: c }]".to_owned(),
+        "path: { value: /admin }, method: 'G T'".to_owned(),
+    ] {
+        let rules = format!(
+            "rules: [{{ matches: [{{ path: {{ value: / }} }}, {{ path: {{ value: /admin }} }}], backendRefs: [{{ name: web, port: 1 }}] }}, \
+             {{ matches: [{{ {rejected} }}, {{ path: {{ value: /later }} }}], backendRefs: [{{ name: web, port: 2 }}] }}]"
+        );
+        let plan = plan_of(&[&gateway("", HTTP, ""), &route("HTTPRoute", "a", &rules)]);
+
+        assert_eq!(["x/admin/1", "x/later", "x/other"].map(|path| lookup(&plan, path)), ["-", "2", "1"], "{rejected}");
+        assert_eq!(route_condition(&plan, "httproutes", "a", "PartiallyInvalid"), "UnsupportedValue");
+    }
+}
+
+#[test]
+fn a_rejected_grpc_expression_keeps_its_requests_from_other_rules() {
+    let rules = "rules: [{ backendRefs: [{ name: web, port: 1 }] }, \
+                 { matches: [{ method: { type: RegularExpression, service: '(?!x)' } }], backendRefs: [{ name: web, port: 2 }] }]";
+    let plan = plan_of(&[&gateway("", HTTP, ""), &route("GRPCRoute", "a", rules)]);
+
+    assert_eq!(lookup(&plan, "x/shop.Cart/Add"), "-");
+}
+
+#[test]
+fn a_malformed_rule_keeps_its_requests_from_other_rules() {
+    let rules = "rules: [{ backendRefs: [{ name: web, port: 1 }] }, \
+                 { matches: [{ path: { value: /admin } }], backendRefs: [{ name: web, port: 70000 }] }]";
+    let plan = plan_of(&[&gateway("", HTTP, ""), &route("HTTPRoute", "a", rules)]);
+
+    assert_eq!(["x/admin", "x/other"].map(|path| lookup(&plan, path)), ["-", "1"]);
+    assert_eq!(route_condition(&plan, "httproutes", "a", "PartiallyInvalid"), "UnsupportedValue");
+}
+
+#[test]
+fn listener_without_a_certificate_keeps_its_host() {
+    let listeners = "{ name: all, port: 443, protocol: HTTPS, tls: { certificateRefs: [{ name: x }] } }, \
+                     { name: one, port: 443, protocol: HTTPS, hostname: a.com, tls: { certificateRefs: [{ name: gone }] } }";
+    let spec = format!("parentRefs: [{{ name: gate, sectionName: all }}], {TO_WEB}");
+    let plan = plan_of(&[&gateway("", listeners, ""), SECRET, &object("HTTPRoute", "a", &spec)]);
+
+    assert_eq!(["a.com/", "b.com/"].map(|request| lookup_at(&plan, 443, request)), ["", "1"]);
 }

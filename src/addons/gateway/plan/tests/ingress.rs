@@ -302,7 +302,7 @@ spec:
     );
 
     let denied = ["a.com/admin/7", "a.com/ADMIN", "a.com/admins"];
-    assert_eq!(denied.map(|request| lookup(&plan, request)), ["1", "1", "1"]);
+    assert_eq!(denied.map(|request| lookup(&plan, request)), ["-", "-", "-"]);
     let others = ["a.com/x", "a.com/admin/public", "b.com/admin"];
     assert_eq!(others.map(|request| lookup(&plan, request)), ["11", "12", ""]);
 }
@@ -337,9 +337,9 @@ spec:
     ];
 
     let plan = plan_with(&ingresses.join("---"));
-    assert_eq!(["old.com/7", "new.com/7", "other.com/7"].map(|request| lookup(&plan, request)), ["1", "2", "11"]);
+    assert_eq!(["old.com/7", "new.com/7", "other.com/7"].map(|request| lookup(&plan, request)), ["1", "-", "11"]);
     // Only the expression over the budget is widened to its literal prefix.
-    assert_eq!(["new.com/x", "other.com/x"].map(|request| lookup(&plan, request)), ["2", ""]);
+    assert_eq!(["new.com/x", "other.com/x"].map(|request| lookup(&plan, request)), ["-", ""]);
 
     let rejected: Vec<_> = plan.warnings.iter().filter(|warning| warning.reason == "PathRegexRejected").collect();
     let names: Vec<_> = rejected.iter().map(|warning| warning.object.name.as_str()).collect();

@@ -20,7 +20,9 @@ fn ingress(namespace: &str, use_regex: bool, paths: usize) -> String {
 fn large_namespaces_together_leave_room_for_a_small_one() {
     for (use_regex, paths, reason) in [(true, 7, "PathRegexRejected"), (false, 90, "GatewayMemoryExceeded")] {
         let plan_with = |large: &[&str]| {
-            let mut objects: Vec<_> = large.iter().map(|namespace| ingress(namespace, use_regex, paths)).collect();
+            let large_ingress =
+                |namespace: &&str| ingress(namespace, use_regex, paths).replace("path: /a", "path: /a+");
+            let mut objects: Vec<_> = large.iter().map(large_ingress).collect();
             objects.push(ingress("shop", use_regex, 1));
 
             let cache = cache_from_yaml(&format!("{BASE_OBJECTS}{}", objects.join("---\n")));
@@ -92,7 +94,7 @@ fn only_a_tenants_expressions_are_limited_in_length() {
     assert_eq!(lookup(&plan_expression("", &expression), "shop.com/x"), "11");
 
     let plan = plan_expression(TENANT, &expression);
-    assert_eq!(lookup(&plan, "shop.com/x"), "");
+    assert_eq!(lookup(&plan, "shop.com/x"), "-");
     assert!(warns(&plan, "longer than 4096 bytes"));
 }
 

@@ -33,8 +33,23 @@ fn paths_are_expressions_only_on_request() {
     assert!(matches(&[("use-regex", "true")]));
     assert!(!matches(&[]));
     let plan = plan_objects(&[ingress("a", "/(?!x)", &[("use-regex", "true")])]);
-    assert!(route(&plan, "a.com/y").is_none());
     assert_eq!(reasons(&plan), ["PathRegexRejected"]);
+}
+
+#[test]
+fn a_rejected_expression_or_rewrite_keeps_its_requests_from_other_rules() {
+    for (path, annotation) in [
+        ("/app/(?!x)", ("use-regex", "true")),
+        ("/app/(?!x)(.*)", ("rewrite-target", "/public/$1")),
+        ("/app/(.*)", ("rewrite-target", "/$host/$1")),
+        ("/app", ("rewrite-target", "/$host")),
+    ] {
+        let plan = plan_objects(&[ingress("all", "/", &[]), ingress("app", path, &[annotation])]);
+
+        let rejected = route(&plan, "a.com/app/y").unwrap();
+        assert_eq!((rejected.name.as_str(), rejected.backends.len()), ("Ingress default/app", 0), "{path}");
+        assert_eq!(route(&plan, "a.com/other").unwrap().name, "Ingress default/all", "{path}");
+    }
 }
 
 #[test]
