@@ -177,7 +177,7 @@ fn api_client(mut config: kube::Config, build_client: BuildClient) -> anyhow::Re
         "the gateway cannot reach the API through a proxy: remove the kubeconfig's proxy-url, and unset HTTPS_PROXY"
     );
 
-    // Short timeouts, to fail over quickly when a master's machine is down.
+    // The client's TCP keepalive finds a master whose machine is down. The read timeout finds one that hangs.
     config.connect_timeout = Some(Duration::from_secs(3));
     config.read_timeout = Some(Duration::from_secs(25));
 

@@ -1,6 +1,10 @@
 //! Reflector: lists the objects of one kind, then watches them until the process exits.
 //!
 //! Mirrors Kubernetes' `staging/src/k8s.io/client-go/tools/cache/reflector.go`.
+//!
+//! `kube::runtime::watcher` hides bookmarks and the end of a watch from its caller. It would therefore reconnect without
+//! a delay to a master that has no quorum, and a stalled watch would look like a quiet one. It also decodes a whole page
+//! at once, before a tenant's quota can drop any of it.
 
 use crate::watch::quota::{ObjectQuota, WatchId};
 use crate::watch::stall::StallDetector;
@@ -20,7 +24,7 @@ use tokio::time::Instant;
 
 /// An object of any kind can have a megabyte.
 const PAGE_SIZE: usize = 50;
-/// Watches restart this often, because one on a master whose machine is down would hang.
+/// Watches restart this often, so that the client's read timeout can tell a quiet one from one on a master that hangs.
 const WATCH_TIMEOUT_SECONDS: u32 = 20;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// A kind that the cluster does not serve is polled with exponential backoff. The first delays are short because a

@@ -3,24 +3,37 @@
 use crate::connect::error::{AttemptError, ClientError, ConnectError};
 use crate::connect::lines::Lines;
 use crate::connect::masters::{Failover, Masters, ServedBy};
-use crate::connect::transport::direct_client;
+use crate::connect::transport::direct_client_over;
 use crate::kubeconfig::{Access, Target};
 use anyhow::Context;
 use http::{Method, Request, Response};
+use hyper_util::client::legacy::connect::HttpConnector;
 use kube::Client;
 use kube::client::Body;
 use raftsman_util::error::{causes, error_chain};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 /// `Accept` header that requests server-side printing (a `Table`), as kubectl does.
 pub const ACCEPT_TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json";
 
-/// Builds a client for a single server, without failover or a proxy.
+/// A quiet watch looks the same as one on a lost master, so the kernel probes idle connections.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// A connection whose probes or requests stay unacknowledged this long is closed.
+const ACK_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Builds a client for a single server within the cluster, without failover or a proxy.
 pub fn single_server_client(config: kube::Config) -> anyhow::Result<Client> {
     install_crypto_provider();
-    direct_client(&config).context("invalid kubeconfig credentials")
+
+    let mut tcp = HttpConnector::new();
+    tcp.set_keepalive(Some(PROBE_INTERVAL));
+    tcp.set_keepalive_interval(Some(PROBE_INTERVAL));
+    tcp.set_tcp_user_timeout(Some(ACK_TIMEOUT));
+
+    direct_client_over(&config, tcp).context("invalid kubeconfig credentials")
 }
 
 fn install_crypto_provider() {

@@ -25,7 +25,10 @@ use tower::{BoxError, ServiceBuilder, ServiceExt as _};
 
 /// Builds a client that connects without a proxy.
 pub(super) fn direct_client(config: &Config) -> anyhow::Result<Client> {
-    let mut tcp = HttpConnector::new();
+    direct_client_over(config, HttpConnector::new())
+}
+
+pub(super) fn direct_client_over(config: &Config, mut tcp: HttpConnector) -> anyhow::Result<Client> {
     tcp.enforce_http(false);
 
     let initial = with_tls(config, tcp.clone())?;
