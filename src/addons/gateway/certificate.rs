@@ -1,4 +1,4 @@
-//! Parses the certificate and key of a TLS Secret.
+//! Parses the certificate and key of a TLS Secret, and generates the default certificate.
 
 use raftsman_util::tls::{TlsError, certified_key, parse_certificates, parse_key};
 use rustls::CertificateError;
@@ -39,6 +39,22 @@ pub fn parse(chain: &[u8], key: &[u8]) -> Result<CertifiedKey, KeyPairError> {
         rustls::Error::InvalidCertificate(reason) => KeyPairError::UnusableCertificate(reason),
         _ => KeyPairError::UnusableKey(error),
     })
+}
+
+/// A self-signed certificate for a name that cannot exist. With it, a client that skips verification is served, and any
+/// other reports an untrusted certificate instead of a failed handshake.
+///
+/// # Errors
+///
+/// The system has no source of randomness.
+pub fn generate_default() -> anyhow::Result<CertifiedKey> {
+    let mut params = rcgen::CertificateParams::new(["gateway.invalid".to_owned()])?;
+    params.distinguished_name.push(rcgen::DnType::CommonName, "raftsman gateway default certificate");
+
+    let key = rcgen::KeyPair::generate()?;
+    let certificate = params.self_signed(&key)?;
+
+    Ok(parse(certificate.pem().as_bytes(), key.serialize_pem().as_bytes())?)
 }
 
 #[cfg(test)]

@@ -30,7 +30,10 @@ struct CertResolver {
 
 impl ResolvesServerCert for CertResolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        self.shared.routing().table.port(self.listener)?.certificate(hello.server_name())
+        let routing = self.shared.routing();
+        let configured = routing.table.port(self.listener).and_then(|port| port.certificate(hello.server_name()));
+
+        configured.or_else(|| self.shared.default_certificate())
     }
 }
 

@@ -1,5 +1,6 @@
 //! Per-thread worker state, and the state shared by all workers.
 
+use crate::certificate;
 use crate::plan::table::{ListenerId, Table};
 use crate::serve::access_log::AccessLogger;
 use crate::serve::idle_clients::IdleClients;
@@ -11,6 +12,7 @@ use crate::serve::slots::Slots;
 use crate::serve::upstream::{Clock, Pool};
 use parking_lot::{Mutex, RwLock};
 use rustls::server::ProducesTickets;
+use rustls::sign::CertifiedKey;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -34,6 +36,7 @@ pub struct SharedState {
     pub(super) listeners: Mutex<Listeners>,
     pub(super) policies: PolicyState,
     ticketer: OnceLock<Result<Arc<dyn ProducesTickets>, rustls::Error>>,
+    default_certificate: OnceLock<Option<Arc<CertifiedKey>>>,
     draining: CancellationToken,
     /// Mirrors `draining` for cheap polling.
     is_draining: AtomicBool,
@@ -60,6 +63,7 @@ impl SharedState {
             listeners: Mutex::default(),
             policies: PolicyState::new(workers),
             ticketer: OnceLock::new(),
+            default_certificate: OnceLock::new(),
             draining,
             is_draining,
         }
@@ -108,6 +112,16 @@ impl SharedState {
     /// Why listeners of the table could not be opened.
     pub fn listener_errors(&self) -> BTreeMap<ListenerId, String> {
         self.listeners.lock().errors.clone()
+    }
+
+    /// For a port that has no certificate at all.
+    pub(super) fn default_certificate(&self) -> Option<Arc<CertifiedKey>> {
+        let generate = || {
+            let generated = certificate::generate_default();
+            generated.inspect_err(|error| tracing::error!(%error, "failed to generate the default certificate")).ok()
+        };
+
+        self.default_certificate.get_or_init(|| generate().map(Arc::new)).clone()
     }
 
     /// Encrypts the TLS session tickets of all workers.

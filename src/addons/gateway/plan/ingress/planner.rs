@@ -17,7 +17,7 @@ use crate::plan::route::{HeaderChange, Redirect, Rewrite, Route, WeightedBackend
 use crate::plan::table::{Backend, CertificateRequest, Entry, Rank, RuleIndex, Stream, TableBuilder};
 use crate::serve::policy::Policies;
 use http::{HeaderName, HeaderValue, StatusCode};
-use k8s_openapi::api::networking::v1::{HTTPIngressPath, Ingress, IngressBackend, IngressRule};
+use k8s_openapi::api::networking::v1::{HTTPIngressPath, Ingress, IngressBackend, IngressRule, IngressTLS};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -407,6 +407,20 @@ impl<'a> Planner<'a, '_> {
         self.add(&source, &PathMatch::Prefix("/".to_owned()), route, Position::Fallback);
     }
 
+    fn warn_about_default_certificate(&mut self, tls: &IngressTLS) {
+        let hosts = tls_hosts(tls);
+        let Some(host) = hosts.iter().find(|host| !self.hosts.has_certificate(self.scope.namespace, host)) else {
+            return;
+        };
+
+        let hosts = if *host == HostPattern::Any { "its hosts".to_owned() } else { host.to_string() };
+        let message = format!(
+            "An entry of spec.tls has no secretName. Unless another namespace provides a certificate for {hosts}, clients \
+             get the default certificate, which they will not trust. Name a Secret of type kubernetes.io/tls"
+        );
+        self.warn("DefaultCertificate", message);
+    }
+
     fn add_certificates(&mut self) {
         for tls in tls_entries(self.ingress) {
             let secret = NamespacedName::new(&self.name.namespace, tls.secret_name.as_deref().unwrap_or_default());
@@ -417,11 +431,13 @@ impl<'a> Planner<'a, '_> {
                     self.warn("InvalidCertificate", format!("Secret {secret} cannot be used: {error}"));
                     continue;
                 }
-                // An empty `secretName` selects the default certificate.
-                None if secret.name.is_empty() => continue,
+                None if secret.name.is_empty() => {
+                    self.warn_about_default_certificate(tls);
+                    continue;
+                }
                 None => {
                     let message = format!(
-                        "Secret {secret} of type kubernetes.io/tls not found, so its hosts have no certificate"
+                        "Secret {secret} of type kubernetes.io/tls not found, so its hosts get the default certificate"
                     );
                     self.warn("SecretNotFound", message);
                     continue;

@@ -219,6 +219,7 @@ spec: { ingressClassName: other, defaultBackend: { service: { name: gone, port: 
         ("BackendNotFound", "Service default/web has no port nine"),
         ("BackendNotFound", "ExternalName"),
         ("SecretNotFound", "Secret default/gone"),
+        ("DefaultCertificate", "for a.com"),
     ];
 
     assert_eq!(plan.warnings.len(), expected.len(), "{:?}", plan.warnings);

@@ -310,6 +310,23 @@ async fn new_certificate_applies_to_next_handshake() {
 }
 
 #[tokio::test]
+async fn tls_without_a_secret_is_served_with_the_default_certificate_and_reported() {
+    let ingress = CATCH_ALL_INGRESS.replace("spec: {", "spec: { tls: [{ hosts: [a.com] }],");
+    let warnings = plan(&format!("{BASE_OBJECTS}{ingress}")).warnings;
+    assert_eq!(warnings.iter().map(|warning| warning.reason).collect::<Vec<_>>(), ["DefaultCertificate"]);
+
+    let pod = FakePod::echo().await;
+    let proxy = start_proxy(&ingress, &[&pod]);
+
+    let connector = tokio_rustls::TlsConnector::from(Arc::new(client_config(Trust::SkipVerify, None, &[]).unwrap()));
+    let stream = TcpStream::connect(proxy.listener_configs[1].address).await.unwrap();
+    let stream = connector.connect(ServerName::try_from("a.com").unwrap(), stream).await.unwrap();
+    assert_eq!(fixtures::get(stream, "a.com").await.unwrap().status(), StatusCode::OK);
+
+    proxy.stop(Duration::from_secs(5)).await;
+}
+
+#[tokio::test]
 async fn in_flight_request_completes_during_shutdown() {
     let started = Arc::new(Notify::new());
     let release = Arc::new(Notify::new());
