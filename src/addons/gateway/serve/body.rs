@@ -22,16 +22,6 @@ pub enum RequestBody {
     Stream(Incoming, Version, Option<Box<UploadMeter>>),
 }
 
-impl RequestBody {
-    /// Copies a buffered body. Takes a streamed one, and leaves an empty body in its place.
-    pub fn take_or_copy(&mut self) -> Self {
-        match self {
-            Self::Buffered(bytes) => Self::Buffered(bytes.clone()),
-            Self::Stream(..) => std::mem::replace(self, Self::Buffered(None)),
-        }
-    }
-}
-
 /// Enforces the size limit of a streamed request body, and reports its progress.
 #[derive(Debug)]
 pub struct UploadMeter {

@@ -1,12 +1,12 @@
 //! Serves one client connection: TLS handshake, HTTP, idle timeout and draining.
 
-use crate::plan::budget::{TENANT_BUFFER_BYTES, TENANT_WINDOW_BYTES};
+use crate::plan::budget::TENANT_WINDOW_BYTES;
 use crate::plan::table::ListenerId;
-use crate::serve::MAX_BUFFER_BYTES;
 use crate::serve::batching::BatchingStream;
 use crate::serve::client::Client;
 use crate::serve::handler::handle_request;
 use crate::serve::idle_clients::IdleTracker;
+use crate::serve::limits::{buffer_bytes, header_list_bytes, max_headers};
 use crate::serve::raw_target::EncodingStream;
 use crate::serve::stream::{self, Duplex};
 use crate::serve::tls::{Handshake, TlsServer};
@@ -14,7 +14,7 @@ use crate::serve::worker::Worker;
 use http::{Request, Version};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -24,15 +24,19 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// As in nginx.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Limits both idle time and the time to send request headers. A graceful shutdown follows, limited by
 /// [`CLOSE_GRACE_PERIOD`].
 const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 const CLOSE_GRACE_PERIOD: Duration = Duration::from_secs(5);
-/// Interval of HTTP/2 keepalive pings.
-const PING_INTERVAL: Duration = Duration::from_secs(30);
-/// Per HTTP/2 connection.
+/// Per HTTP/2 connection. ingress-nginx allows 128.
 const MAX_CONCURRENT_STREAMS: u32 = 256;
+/// How much of an HTTP/2 upload is buffered for a backend that does not read.
+const STREAM_WINDOW_BYTES: u32 = 1 << 20;
+/// How many such uploads it takes to stall a client's others. A window for every stream would let one client fill the
+/// gateway's memory.
+const STALLED_UPLOADS: u32 = 16;
 
 /// Counts a connection while it is open.
 struct ConnectionGuard(Arc<Worker>);
@@ -141,20 +145,30 @@ async fn serve_transport(
 
 async fn serve_http<I: Duplex + 'static>(worker: Arc<Worker>, io: I, mut client: Client, tracker: Option<IdleTracker>) {
     let mut builder = auto::Builder::new(TokioExecutor::new());
-    // This would set a timer for each request; the idle timer below covers the whole connection.
-    builder.http1().header_read_timeout(None).max_buf_size(MAX_BUFFER_BYTES);
+    // Any connection may come to carry a tenant's requests.
+    let may_serve_tenant = tracker.is_some();
+    let window_bytes = if may_serve_tenant { TENANT_WINDOW_BYTES } else { STREAM_WINDOW_BYTES };
+
+    builder
+        .http1()
+        // This would set a timer for each request; the idle timer below covers the whole connection.
+        .header_read_timeout(None)
+        .preserve_header_case(true)
+        .title_case_headers(true)
+        .max_headers(max_headers(may_serve_tenant))
+        .max_buf_size(buffer_bytes(may_serve_tenant));
+
+    // There are no pings, because a client that pauses a download would miss them. TCP keepalive finds lost clients.
     builder
         .http2()
-        .timer(TokioTimer::new())
-        .keep_alive_interval(PING_INTERVAL)
-        .max_send_buf_size(MAX_BUFFER_BYTES)
-        .max_concurrent_streams(MAX_CONCURRENT_STREAMS);
+        .max_header_list_size(header_list_bytes(may_serve_tenant))
+        .max_send_buf_size(buffer_bytes(may_serve_tenant))
+        .initial_stream_window_size(window_bytes)
+        .initial_connection_window_size(STALLED_UPLOADS * window_bytes)
+        .max_concurrent_streams(MAX_CONCURRENT_STREAMS)
+        // A browser that leaves a page cancels all its requests at once. hyper would close the connection after 20.
+        .max_pending_accept_reset_streams(MAX_CONCURRENT_STREAMS as usize);
 
-    // Any connection may come to carry a tenant's requests.
-    if tracker.is_some() {
-        builder.http1().max_buf_size(TENANT_BUFFER_BYTES);
-        builder.http2().max_send_buf_size(TENANT_BUFFER_BYTES).initial_stream_window_size(TENANT_WINDOW_BYTES);
-    }
     client.idle = tracker;
 
     let shared = Arc::clone(&worker.shared);

@@ -1,11 +1,11 @@
 //! Forwards a request to one of a backend's endpoints, and retries on another when that is safe.
 
 use crate::serve::body::{RequestBody, Upload};
-use crate::serve::http1::SendError;
 use crate::serve::idle_backends::Reuse;
 use crate::serve::policy::Timeouts;
 use crate::serve::retry::Attempts;
-use crate::serve::sender::{HttpVersion, Sender};
+use crate::serve::sender::{HttpVersion, SendError, Sender};
+use crate::serve::socket::DEFAULT_PAUSE_TIMEOUT;
 use crate::serve::upstream::{Endpoint, Pool, PooledConnection, Preference};
 use crate::serve::worker::Worker;
 use bytes::{Bytes, BytesMut};
@@ -21,6 +21,9 @@ const MAX_BUFFERED_RESPONSE_BYTES: u64 = 64 << 10;
 
 /// Limits how often a request is sent, so that a request that crashes pods does not crash all of them.
 const MAX_SENDS: usize = 3;
+
+/// Lets a route's own timeout pass before the socket's, so that the client gets 504 and the pod is not blamed.
+const PAUSE_TIMEOUT_MARGIN: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ForwardError {
@@ -59,6 +62,8 @@ pub fn is_idempotent(method: &Method) -> bool {
 pub struct ForwardOptions {
     pub version: HttpVersion,
     pub attempt_timeout: Option<Duration>,
+    /// The caller enforces this one.
+    pub request_timeout: Option<Duration>,
     pub timeouts: Timeouts,
     pub preference: Option<Preference>,
     connect_timeout: Duration,
@@ -69,6 +74,7 @@ impl ForwardOptions {
         Self {
             version,
             attempt_timeout,
+            request_timeout: None,
             timeouts: Timeouts::default(),
             preference: None,
             connect_timeout: Duration::MAX,
@@ -77,6 +83,15 @@ impl ForwardOptions {
 
     pub fn attempts(&self) -> Attempts {
         Attempts::new(self.preference, self.timeouts.connect)
+    }
+
+    /// How long the backend may stop reading. The read timeout counts too, because a body that fits in the socket's
+    /// buffers has been sent before the backend reads it.
+    fn pause_timeout(&self) -> Duration {
+        let timeouts = [self.timeouts.send, self.timeouts.read, self.attempt_timeout, self.request_timeout];
+        let extended = timeouts.into_iter().flatten().map(|timeout| timeout.saturating_add(PAUSE_TIMEOUT_MARGIN));
+
+        extended.fold(DEFAULT_PAUSE_TIMEOUT, Duration::max)
     }
 }
 
@@ -176,9 +191,9 @@ async fn send_once(
 
     let sender = &mut connection.sender;
     let sent = if options.timeouts.read.is_some() || options.timeouts.send.is_some() {
-        Box::pin(send_with_timeouts(sender, request, options.timeouts)).await.ok_or(AttemptError::Timeout)?
+        Box::pin(send_with_timeouts(sender, request, options)).await.ok_or(AttemptError::Timeout)?
     } else {
-        sender.send(request).await
+        sender.send(request, options.pause_timeout()).await
     };
     let parts = sent.map_err(|error| {
         let outcome = match error {
@@ -218,12 +233,12 @@ async fn send_once(
 pub async fn send_with_timeouts(
     sender: &mut Sender,
     request: &mut Request<RequestBody>,
-    timeouts: Timeouts,
+    options: ForwardOptions,
 ) -> Option<Result<response::Parts, SendError>> {
-    let stalled = Upload::of(request.body()).stalled(timeouts);
+    let stalled = Upload::of(request.body()).stalled(options.timeouts);
 
     tokio::select! {
-        result = sender.send(request) => Some(result),
+        result = sender.send(request, options.pause_timeout()) => Some(result),
         () = stalled => None,
     }
 }
@@ -254,4 +269,28 @@ async fn read_exact_body(body: &mut Sender, length: u64) -> Option<Option<Bytes>
 
     let buffered = if rest.is_empty() { first } else { rest.freeze() };
     (buffered.len() as u64 == length).then_some(Some(buffered))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn backend_may_pause_for_the_longest_timeout_of_its_route() {
+        let none = ForwardOptions::new(HttpVersion::Http1, None);
+        let short = Some(Duration::from_secs(1));
+        let long = Some(Duration::from_secs(600));
+
+        assert_eq!(none.pause_timeout(), DEFAULT_PAUSE_TIMEOUT);
+        assert_eq!(ForwardOptions { attempt_timeout: short, ..none }.pause_timeout(), DEFAULT_PAUSE_TIMEOUT);
+
+        for options in [
+            ForwardOptions { timeouts: Timeouts { send: long, read: short, connect: None }, ..none },
+            ForwardOptions { timeouts: Timeouts { send: short, read: long, connect: None }, ..none },
+            ForwardOptions { attempt_timeout: long, ..none },
+            ForwardOptions { request_timeout: long, ..none },
+        ] {
+            assert_eq!(options.pause_timeout(), Duration::from_secs(605), "{options:?}");
+        }
+    }
 }

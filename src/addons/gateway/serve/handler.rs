@@ -10,6 +10,7 @@ use crate::serve::body::{RequestBody, ResponseBody, StreamingResponse, UploadMet
 use crate::serve::client::Client;
 use crate::serve::forward::{ForwardError, ForwardOptions, UpstreamBody, UpstreamResponse, forward, is_idempotent};
 use crate::serve::headers;
+use crate::serve::limits::has_too_many_fields;
 use crate::serve::policy::{Decision, PolicyContext};
 use crate::serve::raw_target;
 use crate::serve::request_guard::RequestGuard;
@@ -41,6 +42,10 @@ pub async fn handle_request(
     let routing = worker.shared.routing();
     let record = worker.log().is_enabled().then(|| RequestRecord::new(&request, client.address.ip()));
     let mut guard = Some(RequestGuard::new(&worker, &routing, &client, record));
+
+    if has_too_many_fields(request.headers(), client.idle.is_some()) {
+        return Ok(local_response(&mut guard, StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, "too many header fields"));
+    }
 
     let host = match admission::target_host(&request) {
         Ok(host) => host,
@@ -207,6 +212,7 @@ impl Exchange<'_> {
 
         headers::prepare_request(&mut parts, self.client, self.worker.shared.behind_proxy, version);
         let mut options = ForwardOptions::new(version, self.route.attempt_timeout);
+        options.request_timeout = self.route.timeout;
         if let (Some(policies), Some(decision)) = (&self.route.policies, self.decision) {
             options.timeouts = policies.timeouts;
             options.preference = decision.preference;

@@ -12,11 +12,6 @@ pub fn all_items(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = 
     headers.get_all(name).into_iter().flat_map(items)
 }
 
-/// Ignores case.
-pub fn has_item(value: &HeaderValue, expected: &str) -> bool {
-    items(value).any(|item| item.eq_ignore_ascii_case(expected))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -16,8 +16,10 @@ mod header_list;
 mod headers;
 mod hop_limit;
 mod http1;
+mod http2;
 mod idle_backends;
 mod idle_clients;
+mod limits;
 mod listeners;
 mod metrics;
 pub mod policy;
@@ -57,9 +59,6 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-
-/// Limits each buffer of an HTTP connection, and thereby the headers of an HTTP/1 message.
-pub const MAX_BUFFER_BYTES: usize = 128 << 10;
 
 /// A port of the shared address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,18 +4,16 @@ use crate::serve::body::{RequestBody, ResponseBody, StreamingResponse};
 use crate::serve::forward::{ForwardError, ForwardOptions, send_with_timeouts};
 use crate::serve::header_list;
 use crate::serve::headers::strip_hop_by_hop;
-use crate::serve::http1::{Connection, SendError};
 use crate::serve::idle_backends::Reuse;
 use crate::serve::request_guard::RequestGuard;
-use crate::serve::sender::{HttpVersion, Sender};
+use crate::serve::sender::{Channel, HttpVersion, SendError};
 use crate::serve::upstream::Pool;
 use crate::serve::worker::Worker;
 use http::header::{self, HeaderMap, HeaderValue};
 use http::{Request, Response, StatusCode};
-use hyper::upgrade::OnUpgrade;
+use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
 use std::sync::Arc;
-use tokio::io::AsyncWriteExt as _;
 
 /// Returns the `Upgrade` header if the client requests a permitted upgrade.
 pub fn upgrade(headers: &HeaderMap) -> Option<HeaderValue> {
@@ -60,11 +58,11 @@ pub async fn open(
             endpoint.record_failure(clock);
             continue;
         };
-        if !matches!(connection.sender, Sender::Http1(_)) {
+        if !matches!(connection.sender.channel, Channel::Http1(_)) {
             return Err(ForwardError::NoResponse);
         }
 
-        let sent = send_with_timeouts(&mut connection.sender, &mut request, options.timeouts).await;
+        let sent = send_with_timeouts(&mut connection.sender, &mut request, options).await;
         match sent.ok_or(ForwardError::Timeout)? {
             Ok(mut parts) => {
                 parts.extensions.insert(endpoint.address);
@@ -86,7 +84,10 @@ pub async fn open(
         return Ok(Response::from_parts(parts, ResponseBody::Stream(Box::new(streamed))));
     }
 
-    let Sender::Http1(backend) = connection.sender else { return Err(ForwardError::NoResponse) };
+    // The connection's task hands over the socket, so `connection` must live until then.
+    let backend = parts.extensions.remove::<OnUpgrade>().ok_or(ForwardError::NoResponse)?;
+    let backend = backend.await.map_err(|_| ForwardError::NoResponse)?;
+    drop(connection);
     worker.shared.metrics.upgrades.inc();
 
     let mut guard = guard.take();
@@ -100,17 +101,12 @@ pub async fn open(
 }
 
 /// Copies in both directions. Returns the number of bytes that the client was sent, or `None` if either side failed.
-async fn splice(client: OnUpgrade, backend: Box<Connection>) -> Option<u64> {
+async fn splice(client: OnUpgrade, backend: Upgraded) -> Option<u64> {
     let mut client = TokioIo::new(client.await.ok()?);
-    let (mut backend, received) = backend.into_upgraded().await.ok()?;
-
-    client.write_all(&received).await.ok()?;
-    client.flush().await.ok()?;
-    let early_bytes = received.len() as u64;
-    drop(received);
+    let mut backend = TokioIo::new(backend);
 
     let (_, sent) = tokio::io::copy_bidirectional(&mut client, &mut backend).await.ok()?;
-    Some(early_bytes + sent)
+    Some(sent)
 }
 
 #[cfg(test)]

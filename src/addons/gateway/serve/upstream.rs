@@ -1,18 +1,13 @@
 //! Upstream endpoints: load balancing, affinity, failure backoff and connection pooling.
 
-use crate::plan::budget::{TENANT_BUFFER_BYTES, TENANT_WINDOW_BYTES};
 use crate::plan::table::{Backend, Protocol};
-use crate::serve::MAX_BUFFER_BYTES;
 use crate::serve::backend_tls::TlsClient;
-use crate::serve::body::RequestBody;
-use crate::serve::http1::Connection;
 use crate::serve::idle_backends::{IdleBackends, Reuse};
-use crate::serve::sender::{HttpVersion, Sender};
+use crate::serve::sender::{Channel, HttpVersion, Sender};
 use crate::serve::slots::{Share, Slot};
-use crate::serve::socket::UpstreamSocket;
+use crate::serve::socket::{UnreadData, UpstreamSocket};
 use crate::serve::stream::Duplex;
-use hyper::client::conn::http2;
-use hyper_util::rt::{TokioExecutor, TokioIo};
+use crate::serve::{http1, http2};
 use parking_lot::{Mutex, RwLock};
 use raftsman_util::splitmix::mix;
 use std::io;
@@ -71,8 +66,7 @@ pub struct Endpoint {
 #[derive(Debug, Default)]
 struct IdleConnections {
     http1: IdleBackends,
-    /// Shared by all requests.
-    http2: Mutex<Option<(http2::SendRequest<RequestBody>, Option<Slot>)>>,
+    http2: http2::SharedConnections,
 }
 
 /// Monotonic clock, in milliseconds since the process started.
@@ -108,7 +102,7 @@ pub struct PooledConnection {
 impl PooledConnection {
     /// Returns the connection to the pool. Call this when the response is complete.
     pub fn release(self) {
-        if let Sender::Http1(connection) = self.sender
+        if let Channel::Http1(connection) = self.sender.channel
             && let Some(connection) = connection.recycle()
             && let Some(idle) = self.endpoint.idle.get(self.worker)
             && let Some(slot) = self.endpoint.admit_idle()
@@ -143,11 +137,11 @@ impl Endpoint {
     ) -> io::Result<PooledConnection> {
         let version = if self.protocol == Protocol::H2c { HttpVersion::Http2 } else { version };
 
-        let reusable = match version {
-            HttpVersion::Http1 => self.take_idle(worker, reuse),
-            HttpVersion::Http2 => self.shared_http2(worker),
-        };
-        if let Some(sender) = reusable {
+        let reusable = self.idle.get(worker).and_then(|idle| match version {
+            HttpVersion::Http1 => idle.http1.take(reuse).map(Channel::Http1),
+            HttpVersion::Http2 => idle.http2.open_stream().map(Channel::Http2),
+        });
+        if let Some(sender) = reusable.map(Sender::new) {
             return Ok(PooledConnection { sender, reused: true, endpoint: Arc::clone(self), worker });
         }
 
@@ -175,13 +169,14 @@ impl Endpoint {
         }
     }
 
-    fn new_connection(self: &Arc<Self>, sender: Sender, worker: usize) -> PooledConnection {
-        PooledConnection { sender, reused: false, endpoint: Arc::clone(self), worker }
-    }
-
     async fn dial(self: &Arc<Self>, worker: usize, version: HttpVersion) -> io::Result<PooledConnection> {
-        let stream = open(self.address).await?;
-        let Some(tls) = &self.tls else { return self.handshake(Box::new(stream), worker, version).await };
+        let unread = match version {
+            HttpVersion::Http1 => UnreadData::sequential(),
+            HttpVersion::Http2 => UnreadData::multiplexed(),
+        };
+
+        let stream = open(self.address, unread.clone()).await?;
+        let Some(tls) = &self.tls else { return self.handshake(Box::new(stream), unread, worker, version).await };
 
         let alpn = match version {
             HttpVersion::Http1 => "http/1.1",
@@ -197,52 +192,39 @@ impl Endpoint {
             }
         })?;
 
-        Box::pin(self.handshake(Box::new(stream), worker, version)).await
+        Box::pin(self.handshake(Box::new(stream), unread, worker, version)).await
     }
 
     async fn handshake(
         self: &Arc<Self>,
         stream: Box<dyn Duplex>,
+        unread: UnreadData,
         worker: usize,
         version: HttpVersion,
     ) -> io::Result<PooledConnection> {
-        if version == HttpVersion::Http2 {
-            let mut builder = http2::Builder::new(TokioExecutor::new());
-            if self.idle_share.is_some() {
-                builder.initial_stream_window_size(TENANT_WINDOW_BYTES).max_send_buf_size(TENANT_BUFFER_BYTES);
+        let is_tenant = self.idle_share.is_some();
+
+        let channel = match version {
+            HttpVersion::Http1 => Channel::Http1(http1::Connection::handshake(stream, unread, is_tenant).await?),
+            HttpVersion::Http2 => {
+                let stream = http2::Stream::new(http2::Connection::handshake(stream, unread, is_tenant).await?);
+                if let Some(idle) = self.idle.get(worker)
+                    && let Some(slot) = self.admit_idle()
+                {
+                    idle.http2.add(&stream, slot);
+                }
+                Channel::Http2(stream)
             }
+        };
 
-            let handshake = builder.handshake(TokioIo::new(stream)).await;
-            let (sender, connection) = handshake.map_err(io::Error::other)?;
-            tokio::spawn(async move {
-                let _ = connection.await;
-            });
-            if let Some(idle) = self.idle.get(worker) {
-                *idle.http2.lock() = self.admit_idle().map(|slot| (sender.clone(), slot));
-            }
-            return Ok(self.new_connection(Sender::http2(sender), worker));
-        }
-
-        let buffer_bytes = if self.idle_share.is_some() { TENANT_BUFFER_BYTES } else { MAX_BUFFER_BYTES };
-        let connection = Box::new(Connection::new(stream, buffer_bytes));
-        Ok(self.new_connection(Sender::Http1(connection), worker))
-    }
-
-    fn shared_http2(&self, worker: usize) -> Option<Sender> {
-        let mut shared = self.idle.get(worker)?.http2.lock();
-        shared.take_if(|(sender, _)| sender.is_closed());
-        shared.as_ref().map(|(sender, _)| Sender::http2(sender.clone()))
-    }
-
-    fn take_idle(&self, worker: usize, reuse: Reuse) -> Option<Sender> {
-        self.idle.get(worker)?.http1.take(reuse).map(Sender::Http1)
+        Ok(PooledConnection { sender: Sender::new(channel), reused: false, endpoint: Arc::clone(self), worker })
     }
 
     /// Drops the worker's idle connections after one has failed, because the others are likely broken too.
     pub fn close_idle(&self, worker: usize) {
         if let Some(idle) = self.idle.get(worker) {
             idle.http1.clear();
-            *idle.http2.lock() = None;
+            idle.http2.clear();
         }
     }
 
@@ -267,9 +249,9 @@ impl Endpoint {
     }
 }
 
-async fn open(address: SocketAddr) -> io::Result<UpstreamSocket> {
+async fn open(address: SocketAddr, unread: UnreadData) -> io::Result<UpstreamSocket> {
     let connect = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
-    UpstreamSocket::new(connect.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "connect timed out"))??)
+    UpstreamSocket::new(connect.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "connect timed out"))??, unread)
 }
 
 /// The endpoints of one Service port.

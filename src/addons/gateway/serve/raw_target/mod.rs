@@ -1,11 +1,13 @@
 //! Passes on HTTP/1 request targets that nginx accepts and `http::Uri` does not, such as `?query=up{job="node"}`.
 //!
 //! [`EncodingStream`] percent-encodes the target before hyper parses it, and keeps the original in a header. Rules and
-//! policies see the encoded form. An HTTP/1 backend gets the [`original`].
+//! policies see the encoded form. An HTTP/1 backend gets the original from [`RestoringStream`].
 
 mod encoding;
+mod restoring;
 
 pub use encoding::EncodingStream;
+pub use restoring::{RestoringStream, TargetRestorer};
 
 use http::{HeaderName, HeaderValue, Request};
 
@@ -24,7 +26,7 @@ pub fn extract<T>(request: &mut Request<T>) {
 
 /// `None` unless the original is a spelling of the request's target: a route may have rewritten that, and a client may
 /// have sent the header itself.
-pub fn original<T>(request: &Request<T>) -> Option<&[u8]> {
+fn original<T>(request: &Request<T>) -> Option<&[u8]> {
     let RawTarget(target) = request.extensions().get()?;
     let encoded = encode(target.as_bytes())?;
 

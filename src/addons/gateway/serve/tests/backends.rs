@@ -25,11 +25,12 @@ impl Peer {
         tokio::time::timeout(Duration::from_secs(30), self.0.read_u8()).await.unwrap().ok()
     }
 
-    async fn read_until(&mut self, end: &str) {
+    async fn read_until(&mut self, end: &str) -> String {
         let mut text = String::new();
         while !text.ends_with(end) {
             text.push(self.read_byte().await.unwrap_or_else(|| panic!("closed after {text:?}")).into());
         }
+        text
     }
 }
 
@@ -149,6 +150,62 @@ async fn tunnel_delivers_bytes_that_arrive_with_the_response() {
 
     backend.write(&format!("HTTP/1.1 101 Switching Protocols\r\n{upgrade}greeting")).await;
     client.read_until("\r\n\r\ngreeting").await;
+
+    drop((client, backend));
+    proxy.stop(Duration::from_secs(5)).await;
+}
+
+#[tokio::test]
+async fn header_names_keep_their_spelling_in_both_directions() {
+    let (proxy, mut client, mut backend) = start_exchange(GET).await;
+    backend.write("HTTP/1.1 200 OK\r\nETag: a\r\nx-lower: b\r\nContent-Length: 4\r\n\r\ndone").await;
+
+    let response = client.read_until("done").await;
+    for line in ["ETag: a", "x-lower: b", "Content-Length: 4", "Date: "] {
+        assert!(response.contains(&format!("\r\n{line}")), "{response}");
+    }
+
+    client.write("GET / HTTP/1.1\r\nHost: a.com\r\nSOAPAction: a\r\nx-lower: b\r\n\r\n").await;
+    let request = backend.read_until("\r\n\r\n").await;
+    for line in ["Host: a.com", "SOAPAction: a", "x-lower: b", "X-Forwarded-For: "] {
+        assert!(request.contains(&format!("\r\n{line}")), "{request}");
+    }
+
+    drop((client, backend));
+    proxy.stop(Duration::from_secs(5)).await;
+}
+
+#[tokio::test]
+async fn connection_is_not_reused_after_an_http10_response() {
+    let (proxy, mut client, mut backend) = start_exchange(GET).await;
+    backend.write("HTTP/1.0 200 OK\r\nconnection: keep-alive\r\ncontent-length: 4\r\n\r\ndone").await;
+
+    client.read_until("done").await;
+    assert_eq!(backend.read_byte().await, None);
+    proxy.stop(Duration::from_secs(5)).await;
+}
+
+/// The pause is the input: it lasts longer than the kernel's timeout for a dead node.
+#[tokio::test]
+async fn tunnel_outlasts_a_backend_that_writes_without_reading() {
+    const UPLOAD_BYTES: u64 = 30 << 20;
+    let upgrade = "connection: upgrade\r\nupgrade: a\r\n\r\n";
+    let (proxy, mut client, mut backend) = start_exchange(&format!("GET / HTTP/1.1\r\nhost: a.com\r\n{upgrade}")).await;
+    backend.write(&format!("HTTP/1.1 101 Switching Protocols\r\n{upgrade}")).await;
+    client.read_until("\r\n\r\n").await;
+
+    let uploading = async {
+        tokio::io::copy(&mut tokio::io::repeat(0).take(UPLOAD_BYTES), &mut client.0).await.unwrap();
+        client.0.shutdown().await.unwrap();
+    };
+    let receiving = async {
+        for _ in 0..12 {
+            tokio::time::sleep(Duration::from_millis(500)).await;
+            backend.write(".").await;
+        }
+        tokio::io::copy(&mut backend.0, &mut tokio::io::sink()).await.unwrap()
+    };
+    assert_eq!(tokio::join!(uploading, receiving).1, UPLOAD_BYTES);
 
     drop((client, backend));
     proxy.stop(Duration::from_secs(5)).await;

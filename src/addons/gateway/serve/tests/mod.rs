@@ -4,6 +4,8 @@ mod backends;
 mod external_auth;
 mod fixtures;
 mod framing;
+mod headers;
+mod http2_backends;
 mod policies;
 mod raw_target;
 mod tenants;
