@@ -18,7 +18,7 @@ PATTERNS = {
     "the backend judges methods and escapes": r"status 40[05]/\w+:.* (method='(get|TRACE)'|path='%(zz|00)')",
     "Transfer-Encoding overrides Content-Length": r"status 400/\w+:.* (framing='both'|framing=.*Content-Length)|status 502/forwarded:.* reply-framing='both'",
     "longer lines are accepted": r"status (400|414|502)/\w+:.*\{(5000|9000)\}",
-    "at most 100 headers": r"status \w+/(431|502):.*header-count='150'",
+    "at most 1,000 headers": r"status \w+/431:.*header-count='1500'",
     "malformed requests are rejected": r"status \w+/400:.* (header='(X\(A\): 1|X-A|X-A: \\x01)'|host='paths.test:a'|version='( HTTP/1.1|HTTP/1.2)')",
     "malformed responses are rejected": r"status \w+/502:.* (reply-header='(X\(B\): 1|X-B)'|status='abc'|reply-framing='truncated')",
     "an invalid request gets another error or a redirect": r"status (400|501|505)/(301|40[034]|413|501):",

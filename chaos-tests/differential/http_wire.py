@@ -1,5 +1,6 @@
 """An HTTP/1 client and backend that send bytes unchanged and record what arrives."""
 
+import re
 import socket
 import socketserver
 import threading
@@ -14,6 +15,8 @@ Observation = dict[str, str]
 
 # Each proxy frames messages and identifies itself in its own way.
 UNCOMPARED_HEADERS = {"connection", "content-length", "transfer-encoding", "date", "server"}
+# Neither proxy writes these itself, so their names must keep their spelling.
+SPELLED_HEADERS = {"x-a", "x-b", "soapaction", "etag", "www-authenticate"}
 TIMEOUT_SECONDS = 20
 
 
@@ -28,7 +31,12 @@ def read_headers(stream: BufferedIOBase) -> dict[str, str]:
     values: dict[str, list[str]] = {}
     while line := read_line(stream):
         name, _, value = line.partition(":")
-        values.setdefault(name.lower(), []).append(value.strip(" \t"))
+        value = value.strip(" \t")
+        if name.lower() in SPELLED_HEADERS:
+            value = f"{name}: {value}"
+        elif name.lower() == "x-request-id":
+            value = re.sub(r"^[0-9a-f]{32}$", "generated", value)
+        values.setdefault(name.lower(), []).append(value)
 
     return {name: "\n".join(lines) for name, lines in values.items()}
 

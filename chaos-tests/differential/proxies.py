@@ -78,12 +78,18 @@ proxy_redirect off;
 
 map $http_upgrade $connection_upgrade { default upgrade; "" ""; }
 map $http_host $best_http_host { default $http_host; "" $host; }
+map $http_x_request_id $req_id { default $http_x_request_id; "" $request_id; }
 proxy_set_header Host $best_http_host;
 proxy_set_header Upgrade $http_upgrade;
 proxy_set_header Connection $connection_upgrade;
 proxy_set_header X-Forwarded-For $remote_addr;
 proxy_set_header X-Forwarded-Host $best_http_host;
 proxy_set_header X-Forwarded-Proto $scheme;
+proxy_set_header X-Forwarded-Scheme $scheme;
+proxy_set_header X-Forwarded-Port 80;
+proxy_set_header X-Scheme $scheme;
+proxy_set_header X-Real-IP $remote_addr;
+proxy_set_header X-Request-ID $req_id;
 proxy_set_header Proxy "";
 """
 

@@ -18,6 +18,8 @@ pub struct Route {
     /// If set, the proxy responds with a redirect instead of forwarding.
     pub redirect: Option<Redirect>,
     pub rewrite: Rewrite,
+    /// Backends also get `X-Real-IP`, `X-Request-ID` and the other headers of ingress-nginx.
+    pub sends_nginx_headers: bool,
     pub request_headers: Vec<HeaderChange>,
     pub response_headers: Vec<HeaderChange>,
     pub backends: Vec<WeightedBackend>,

@@ -11,6 +11,7 @@ use crate::serve::client::Client;
 use crate::serve::forward::{ForwardError, ForwardOptions, UpstreamBody, UpstreamResponse, forward, is_idempotent};
 use crate::serve::headers;
 use crate::serve::limits::has_too_many_fields;
+use crate::serve::nginx_headers;
 use crate::serve::policy::{Decision, PolicyContext};
 use crate::serve::raw_target;
 use crate::serve::request_guard::RequestGuard;
@@ -211,6 +212,10 @@ impl Exchange<'_> {
         };
 
         headers::prepare_request(&mut parts, self.client, self.worker.shared.behind_proxy, version);
+        if self.route.sends_nginx_headers {
+            nginx_headers::add(&mut parts.headers, self.client);
+        }
+
         let mut options = ForwardOptions::new(version, self.route.attempt_timeout);
         options.request_timeout = self.route.timeout;
         if let (Some(policies), Some(decision)) = (&self.route.policies, self.decision) {

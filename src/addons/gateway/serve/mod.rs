@@ -22,6 +22,7 @@ mod idle_clients;
 mod limits;
 mod listeners;
 mod metrics;
+mod nginx_headers;
 pub mod policy;
 mod raw_target;
 mod request_guard;

@@ -290,6 +290,7 @@ impl<'a> Planner<'a, '_> {
         let prefix = prefix.map(|value| HeaderChange::Set(HeaderName::from_static("x-forwarded-prefix"), value));
         Route {
             rewrite: Rewrite { host: options.upstream_host.clone(), path: None },
+            sends_nginx_headers: self.nginx_defaults,
             request_headers: prefix.into_iter().collect(),
             ..self.route_to(host, added, backend)
         }
