@@ -24,9 +24,11 @@ const STREAM_WINDOW_BYTES: u32 = 256 << 10;
 /// The protocol's maximum. With a smaller window, a few clients that do not read would use it up and stall all others.
 const CONNECTION_WINDOW_BYTES: u32 = i32::MAX.unsigned_abs();
 
+type DispatchFuture = http2::Connection<TokioIo<Box<dyn Duplex>>, RequestBody, TokioExecutor>;
+
 /// hyper's future that passes requests to the socket. It is shared, because only it knows the backend's stream limit.
 /// `None` once it has finished.
-struct Dispatcher(Mutex<Option<http2::Connection<TokioIo<Box<dyn Duplex>>, RequestBody, TokioExecutor>>>);
+struct Dispatcher(Mutex<Option<DispatchFuture>>);
 
 impl Dispatcher {
     fn poll(&self, context: &mut Context<'_>) -> Poll<()> {
