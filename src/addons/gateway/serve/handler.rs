@@ -10,6 +10,8 @@ use crate::serve::body::{RequestBody, ResponseBody, StreamingResponse, UploadMet
 use crate::serve::client::Client;
 use crate::serve::forward::{ForwardError, ForwardOptions, UpstreamBody, UpstreamResponse, forward, is_idempotent};
 use crate::serve::headers;
+use crate::serve::limits::has_too_many_fields;
+use crate::serve::nginx_headers;
 use crate::serve::policy::{Decision, PolicyContext};
 use crate::serve::raw_target;
 use crate::serve::request_guard::RequestGuard;
@@ -41,6 +43,10 @@ pub async fn handle_request(
     let routing = worker.shared.routing();
     let record = worker.log().is_enabled().then(|| RequestRecord::new(&request, client.address.ip()));
     let mut guard = Some(RequestGuard::new(&worker, &routing, &client, record));
+
+    if has_too_many_fields(request.headers(), client.idle.is_some()) {
+        return Ok(local_response(&mut guard, StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, "too many header fields"));
+    }
 
     let host = match admission::target_host(&request) {
         Ok(host) => host,
@@ -178,7 +184,11 @@ impl Exchange<'_> {
         }
 
         let Some(chosen) = choose_weighted(&self.route.backends) else {
-            return local_response(guard, self.unresolved_status(), "the route has no backend");
+            return local_response(
+                guard,
+                self.unresolved_status(),
+                "the route has no backend, or a rejected rule: see its Events or status",
+            );
         };
         let Some(pool) = chosen.backend.and_then(|backend| self.active.pool(backend)) else {
             let message = match self.route.name.starts_with("Ingress") {
@@ -202,7 +212,12 @@ impl Exchange<'_> {
         };
 
         headers::prepare_request(&mut parts, self.client, self.worker.shared.behind_proxy, version);
+        if self.route.sends_nginx_headers {
+            nginx_headers::add(&mut parts.headers, self.client);
+        }
+
         let mut options = ForwardOptions::new(version, self.route.attempt_timeout);
+        options.request_timeout = self.route.timeout;
         if let (Some(policies), Some(decision)) = (&self.route.policies, self.decision) {
             options.timeouts = policies.timeouts;
             options.preference = decision.preference;

@@ -7,8 +7,9 @@ use crate::plan::ingress::external_auth::Scope;
 use crate::plan::ingress::hosts::{HostSettings, paths, rule_host, rules, tls_entries, tls_hosts};
 use crate::plan::ingress::options::{Options, has_effect};
 use crate::plan::ingress::paths::{
-    is_acme_challenge, is_expression, literal_prefix, path_match, pattern, rewrite_target, yields_above,
+    is_acme_challenge, is_expression, is_plain, path_match, pattern, rewrite_target, yields_above,
 };
+use crate::plan::literal_prefix::literal_prefix;
 use crate::plan::matching::Conditions;
 use crate::plan::paths::{PathMatch, Rule};
 use crate::plan::regex_budget::RejectedRegex;
@@ -16,7 +17,7 @@ use crate::plan::route::{HeaderChange, Redirect, Rewrite, Route, WeightedBackend
 use crate::plan::table::{Backend, CertificateRequest, Entry, Rank, RuleIndex, Stream, TableBuilder};
 use crate::serve::policy::Policies;
 use http::{HeaderName, HeaderValue, StatusCode};
-use k8s_openapi::api::networking::v1::{HTTPIngressPath, Ingress, IngressBackend, IngressRule};
+use k8s_openapi::api::networking::v1::{HTTPIngressPath, Ingress, IngressBackend, IngressRule, IngressTLS};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -140,6 +141,9 @@ impl<'a> Planner<'a, '_> {
         let is_challenge = is_acme_challenge(path, self.options);
         let added = if is_challenge { HostPolicies::default() } else { self.host_policies(host) };
         let mut route = self.route(host, added, &path.backend);
+        if self.options.invalid_rewrite {
+            route.backends.clear();
+        }
 
         if let Some(pattern) = pattern(path, self.options, self.nginx_defaults) {
             let position = Position::Pattern { index, length: text.len(), yields_above: yields_above(text) };
@@ -156,12 +160,21 @@ impl<'a> Planner<'a, '_> {
                         self.add(host, &PathMatch::Pattern(pattern), route.clone(), position);
                     }
                 }
+                // A plain path stands for its own continuations, which need no expression.
+                Err(_) if target.is_none() && is_plain(text) && !route.restricts_access() => {
+                    self.add(host, &PathMatch::StartsWith(text.to_owned()), route.clone(), position);
+                }
                 Err(error) => {
-                    self.warn_about_pattern(&error, route.restricts_access());
-                    if route.restricts_access() {
-                        // Fails closed: the replacement matches all that the expression would, at the same precedence.
-                        let replacement = PathMatch::StartsWith(literal_prefix(text).to_owned());
-                        self.add(host, &replacement, Route { denied: true, ..route.clone() }, position);
+                    let denied = route.restricts_access();
+                    self.warn_about_pattern(&error, denied);
+
+                    // Fails closed: the replacement matches all that the expression would, at the same precedence.
+                    let replacement = PathMatch::StartsWith(literal_prefix(text).to_owned());
+                    self.add(host, &replacement, Route { denied, backends: Vec::new(), ..route.clone() }, position);
+
+                    // The literal path would reach the backend without being rewritten.
+                    if target.is_some() {
+                        route.backends.clear();
                     }
                 }
             }
@@ -188,13 +201,10 @@ impl<'a> Planner<'a, '_> {
             return;
         }
 
-        let effect = if restricted {
-            "all requests that start with their literal prefix get 403, which may be the whole host"
-        } else {
-            "they are matched literally and not rewritten"
-        };
+        let status = if restricted { 403 } else { 503 };
         let message = format!(
-            "Some paths cannot be used as regular expressions, so {effect}. Replace them with Prefix paths. First error: {error}"
+            "Some paths cannot be used as regular expressions, so all requests that start with their literal prefix get \
+             {status}, which may be the whole host. Replace them with Prefix paths. First error: {error}"
         );
         self.warn(REASON, message);
     }
@@ -280,6 +290,7 @@ impl<'a> Planner<'a, '_> {
         let prefix = prefix.map(|value| HeaderChange::Set(HeaderName::from_static("x-forwarded-prefix"), value));
         Route {
             rewrite: Rewrite { host: options.upstream_host.clone(), path: None },
+            sends_nginx_headers: self.nginx_defaults,
             request_headers: prefix.into_iter().collect(),
             ..self.route_to(host, added, backend)
         }
@@ -397,6 +408,20 @@ impl<'a> Planner<'a, '_> {
         self.add(&source, &PathMatch::Prefix("/".to_owned()), route, Position::Fallback);
     }
 
+    fn warn_about_default_certificate(&mut self, tls: &IngressTLS) {
+        let hosts = tls_hosts(tls);
+        let Some(host) = hosts.iter().find(|host| !self.hosts.has_certificate(self.scope.namespace, host)) else {
+            return;
+        };
+
+        let hosts = if *host == HostPattern::Any { "its hosts".to_owned() } else { host.to_string() };
+        let message = format!(
+            "An entry of spec.tls has no secretName. Unless another namespace provides a certificate for {hosts}, clients \
+             get the default certificate, which they will not trust. Name a Secret of type kubernetes.io/tls"
+        );
+        self.warn("DefaultCertificate", message);
+    }
+
     fn add_certificates(&mut self) {
         for tls in tls_entries(self.ingress) {
             let secret = NamespacedName::new(&self.name.namespace, tls.secret_name.as_deref().unwrap_or_default());
@@ -407,11 +432,13 @@ impl<'a> Planner<'a, '_> {
                     self.warn("InvalidCertificate", format!("Secret {secret} cannot be used: {error}"));
                     continue;
                 }
-                // An empty `secretName` selects the default certificate.
-                None if secret.name.is_empty() => continue,
+                None if secret.name.is_empty() => {
+                    self.warn_about_default_certificate(tls);
+                    continue;
+                }
                 None => {
                     let message = format!(
-                        "Secret {secret} of type kubernetes.io/tls not found, so its hosts have no certificate"
+                        "Secret {secret} of type kubernetes.io/tls not found, so its hosts get the default certificate"
                     );
                     self.warn("SecretNotFound", message);
                     continue;

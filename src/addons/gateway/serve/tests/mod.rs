@@ -4,6 +4,8 @@ mod backends;
 mod external_auth;
 mod fixtures;
 mod framing;
+mod headers;
+mod http2_backends;
 mod policies;
 mod raw_target;
 mod tenants;
@@ -305,6 +307,23 @@ async fn new_certificate_applies_to_next_handshake() {
     // Each plan generates a new certificate for the Secret.
     update(&proxy, plan(&format!("{BASE_OBJECTS}{with_tls}")), &[]);
     assert_ne!(served_certificate().await, first);
+
+    proxy.stop(Duration::from_secs(5)).await;
+}
+
+#[tokio::test]
+async fn tls_without_a_secret_is_served_with_the_default_certificate_and_reported() {
+    let ingress = CATCH_ALL_INGRESS.replace("spec: {", "spec: { tls: [{ hosts: [a.com] }],");
+    let warnings = plan(&format!("{BASE_OBJECTS}{ingress}")).warnings;
+    assert_eq!(warnings.iter().map(|warning| warning.reason).collect::<Vec<_>>(), ["DefaultCertificate"]);
+
+    let pod = FakePod::echo().await;
+    let proxy = start_proxy(&ingress, &[&pod]);
+
+    let connector = tokio_rustls::TlsConnector::from(Arc::new(client_config(Trust::SkipVerify, None, &[]).unwrap()));
+    let stream = TcpStream::connect(proxy.listener_configs[1].address).await.unwrap();
+    let stream = connector.connect(ServerName::try_from("a.com").unwrap(), stream).await.unwrap();
+    assert_eq!(fixtures::get(stream, "a.com").await.unwrap().status(), StatusCode::OK);
 
     proxy.stop(Duration::from_secs(5)).await;
 }
