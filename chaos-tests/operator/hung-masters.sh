@@ -62,7 +62,7 @@ spec:
   podManagementPolicy: Parallel
   selector: { matchLabels: { app: db } }
   template:
-    metadata: { labels: { app: db } }
+    metadata: { labels: { app: db }, annotations: { raftsman.io/fencing: freeze } }
     spec:
       volumes: [{ name: out, hostPath: { path: $work/out, type: DirectoryOrCreate } }]
       containers:

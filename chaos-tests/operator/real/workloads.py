@@ -49,6 +49,9 @@ def manifest(name: str, node: str, ticks: Path) -> dict[str, Any]:
         claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
         spec["volumeClaimTemplates"] = [{"metadata": {"name": "data"}, "spec": claim}]
         mounts.append({"name": "data", "mountPath": "/data"})
+    if name == "fenced":
+        # All hosts share the directory of ticks, which raftsman cannot know of a hostPath volume.
+        metadata["annotations"] = {"raftsman.io/fencing": "freeze"}
     if name == "unfenced":
         metadata["annotations"] = {"raftsman.io/fencing": "kubernetes"}
 

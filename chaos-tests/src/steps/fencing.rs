@@ -166,13 +166,16 @@ fn ensure_handover(log: &HeartbeatLog, name: &str, node: &str) -> Result<Handove
 /// witnesses.
 pub fn stateful_pod_replaced(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let log = HeartbeatLog::new(c)?;
-    c.apply(&stateful_set(&log, "keeper", json!({}), json!({})))?;
+    // Its `hostPath` volume would otherwise make it wait for its node.
+    c.apply(&stateful_set(&log, "keeper", json!({"raftsman.io/fencing": "freeze"}), json!({})))?;
     c.k("rollout status statefulset/keeper --timeout=60s")?;
     let cut_node = c.field("pod keeper-0", ".spec.nodeName")?;
 
     // This pod keeps running where it is, so pin it to the node that gets partitioned.
     let kubernetes = json!({"raftsman.io/fencing": "kubernetes"});
-    c.apply(&stateful_set(&log, "free", kubernetes, json!({"nodeSelector": {"kubernetes.io/hostname": cut_node}})))?;
+    let toleration = json!({"key": "node.kubernetes.io/unreachable", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 1});
+    let pinned = json!({"nodeSelector": {"kubernetes.io/hostname": cut_node}, "tolerations": [toleration]});
+    c.apply(&stateful_set(&log, "free", kubernetes, pinned))?;
     c.k("rollout status statefulset/free --timeout=60s")?;
     for name in ["keeper", "free"] {
         wait_for_heartbeat(c, &log, name)?;
@@ -349,6 +352,7 @@ pub fn control_plane_outage(c: &Cluster, measurements: &mut Measurements) -> Res
     c.k("wait --for=condition=Ready pod/keeper pod/free pod/served pod/asks pod/crashing --timeout=60s")?;
     let all = ["keeper", "free", "asks", "crashing"];
     c.wait("all pods write heartbeats", TIMEOUT, || Ok(all.iter().all(|name| log.last(name).is_ok())))?;
+    super::node_loss::wait_for_returned_pods(c)?;
     // The sample is shared between steps; a pod of it that is still starting would show up as a change.
     c.wait("the sample is ready", Duration::from_secs(180), || {
         Ok(c.ready_pods("app=mysql")?.len() == 1 && c.ready_pods("app=myweb")?.len() == 2)

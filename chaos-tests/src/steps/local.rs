@@ -64,6 +64,7 @@ pub fn lifecycle(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
         ensure!((after.get(host) != Some(pid)) == lost, "{host} had pid {pid}, and now {:?}", after.get(host));
     }
     wait_healthy(c)?;
+    super::node_loss::wait_for_returned_pods(c)?;
     for tier in ["mysql", "myweb"] {
         c.wait(tier, TIMEOUT, || {
             let rc = format!("rc {tier}");

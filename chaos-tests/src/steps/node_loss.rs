@@ -48,6 +48,13 @@ fn tolerating_pod(name: &str, node: &str, seconds: u32) -> String {
     pod(name, "sleep 100000").replace("\"spec\":{", &spec)
 }
 
+/// Waits until no pod has a replacement beside it. The sample's database keeps its `emptyDir` through a short outage, and
+/// displaces its replacement some time after its node has returned.
+pub(super) fn wait_for_returned_pods(c: &Cluster) -> Result<()> {
+    let is_settled = || Ok(!c.k("get pods -ojsonpath={.items[*].status.conditions[*].type}")?.contains("/Replaced"));
+    c.wait("returned pods have displaced their replacements", 2 * TIMEOUT, is_settled).map(drop)
+}
+
 /// The URLs of the Service `moving` on all nodes but `victim`, once each responds.
 fn node_port_urls(c: &Cluster, victim: &str) -> Result<Vec<String>> {
     let port = c.field("service moving", ".spec.ports[0].nodePort")?;
@@ -131,6 +138,7 @@ pub fn pods_rescheduled(c: &Cluster, measurements: &mut Measurements) -> Result<
     }
 
     c.k("delete pod/stays deployment/moving service/moving --timeout=60s")?;
+    wait_for_returned_pods(c)?;
 
     ensure!(recovered - killed < MAX_RECOVERY_TIME, "recovery took {:?}", recovered - killed);
     poller

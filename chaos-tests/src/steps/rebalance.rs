@@ -2,7 +2,7 @@
 
 use crate::cluster::Cluster;
 use crate::measurements::Measurements;
-use crate::steps::node_loss::manifest;
+use crate::steps::node_loss::{manifest, wait_for_returned_pods};
 use crate::steps::roles::with_cluster;
 use anyhow::{Result, ensure};
 use std::time::Duration;
@@ -36,8 +36,11 @@ fn check_rebalancing(c: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Waits until no move of the sample's web pods is due.
+/// Waits until no move of the sample's pods is due.
 pub(super) fn wait_for_sample(c: &Cluster) -> Result<()> {
+    wait_for_returned_pods(c)?;
+    c.wait("the sample has one database pod", TIMEOUT, || Ok(pod_nodes(c, "mysql")?.len() <= 1))?;
+
     let is_settled = || match pod_nodes(c, "myweb")?.as_slice() {
         [first, second] => Ok(first != second || !is_rebalancing(c)?),
         nodes => Ok(nodes.is_empty()),

@@ -30,6 +30,9 @@ impl StatefulSet {
         let dir = self.log_dir.dir().display();
         let policy = if self.has_volume { "OrderedReady" } else { "Parallel" };
 
+        // All hosts share the log directory, which raftsman cannot know of a `hostPath` volume.
+        let annotations = if self.has_volume { "" } else { "raftsman.io/fencing: freeze" };
+
         let (mount, init, count) = match self.has_volume {
             // Keep counting even if the write fails; the check decides later whether a loss was acceptable.
             true => (
@@ -65,7 +68,7 @@ spec:
   podManagementPolicy: {policy}
   selector: {{matchLabels: {{app: {name}}}}}
   template:
-    metadata: {{labels: {{app: {name}}}}}
+    metadata: {{labels: {{app: {name}}}, annotations: {{{annotations}}}}}
     spec:
       terminationGracePeriodSeconds: 1
       topologySpreadConstraints:

@@ -8,11 +8,12 @@
 use crate::node_leases;
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::CSIDriver;
-use raftsman_api::fencing::{FencingPolicy, Mobility, Protection, StorageLookup, has_grant, witness_sets};
+use raftsman_api::fencing::{self, FencingPolicy, Rules, StorageLookup, WaitReason, has_grant, witness_sets};
 use raftsman_config::FencingMode;
 use raftsman_reconciler::Now;
-use raftsman_reconciler::objects::{self, CSI_DRIVERS, LEASES, NODES};
+use raftsman_reconciler::objects::{self, CSI_DRIVERS, LEASES};
 use raftsman_state::Key;
+use raftsman_state::level::cluster_level;
 use raftsman_state::{Resource, View};
 use std::sync::Arc;
 use std::time::Duration;
@@ -152,18 +153,20 @@ pub(crate) fn is_unseen_since_restore(view: &View, node: &str) -> bool {
     lease.is_some_and(|lease| lease.revision <= view.epoch_start_revision())
 }
 
-/// Whether the pod can move. Unless it is known to, its node may run it unfenced.
-pub(crate) fn mobility(pod: &Pod, view: &View) -> Mobility {
-    let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
-    Mobility::for_pod(pod, |claim| bound_volume(namespace, claim, view).map(|volume| Mobility::for_volume(&volume)))
+/// The version of the failover rule that all masters agree on.
+pub fn rules(view: &View) -> Rules {
+    Rules::for_level(cluster_level(view))
 }
 
-/// Whether the pod is released when its node is lost; `None` if it has no Node.
-pub fn protection(pod: &Pod, mode: FencingMode, view: &View) -> Option<Protection> {
-    let node_key = Key::new(&NODES, "", raftsman_reconciler::pods::node_name(pod)?);
-    let (_, node) = objects::get::<Node>(view, &node_key)?;
+/// Why the pod's data might not follow it, if so. Its node may then run it unfenced.
+pub(crate) fn storage_wait(pod: &Pod, view: &View) -> Option<WaitReason> {
+    let storage = PodStorage { pod, view };
+    fencing::storage_wait(pod, rules(view), |claim| storage.bound_volume(claim))
+}
 
-    Some(Protection::for_pod(pod, declared_policy(&node, Duration::ZERO), mode, &PodStorage { pod, view }))
+/// Why the pod is not released when its node is lost, if so.
+pub(crate) fn release_wait(pod: &Pod, node: &Node, mode: FencingMode, view: &View) -> Option<WaitReason> {
+    fencing::release_wait(pod, declared_policy(node, Duration::ZERO), mode, rules(view), &PodStorage { pod, view })
 }
 
 pub(crate) struct PodStorage<'a> {

@@ -18,6 +18,18 @@ pub(crate) fn pod_gc() -> crate::pod_gc::PodGc {
     }
 }
 
+/// A taint eviction controller with default settings, for which every pod fits elsewhere and every silent machine is lost.
+pub(crate) fn taint_eviction(fencing_mode: raftsman_config::FencingMode) -> crate::taint_eviction::TaintEviction {
+    let placement = Arc::new(raftsman_reconciler::placement::FixedPlacement { fits: true });
+    crate::taint_eviction::TaintEviction::new(0, fencing_mode, lost_machines(), placement)
+}
+
+/// Without a grace period, every machine is lost.
+pub(crate) fn lost_machines() -> crate::machines::Machines {
+    let heartbeats = Arc::new(crate::HeartbeatTable::default());
+    crate::machines::Machines { heartbeats, configured_grace_period: Some(Duration::ZERO) }
+}
+
 /// Extreme resource usage for the cluster's pods.
 pub(crate) fn extreme_usage(rng: &mut Rng, cluster: &mut Cluster) -> Vec<(String, PodUsage)> {
     let pods: Vec<String> = cluster.view().list(&PODS, None).map(|pod| pod.meta.uid.to_string()).collect();

@@ -10,6 +10,9 @@ pub trait Heartbeats: Send + Sync + 'static {
     /// The node's last heartbeat; `None` if there was none under this leadership.
     fn last_seen(&self, node: &str) -> Option<Duration>;
 
+    /// When the node's machine last responded to a probe. Only silent nodes are probed.
+    fn machine_seen(&self, node: &str) -> Option<Duration>;
+
     /// Since when the leader has had a quorum, and heartbeats have arrived without a cluster-wide gap. Before that the
     /// leader itself may have been partitioned, so missing heartbeats prove nothing.
     fn receiving_since(&self, now: Duration) -> Duration;
@@ -41,6 +44,7 @@ pub struct HeartbeatTable {
 #[derive(Debug, Default)]
 struct TableState {
     last_seen: HashMap<String, Duration>,
+    machine_seen: HashMap<String, Duration>,
     confirmed: HashMap<String, Duration>,
     latest: Duration,
     receiving_since: Duration,
@@ -70,6 +74,11 @@ impl HeartbeatTable {
     /// Records that the node's witnesses, queried at `queried_at`, confirmed its silence.
     pub fn confirm_silence(&self, node: &str, queried_at: Duration) {
         self.state.write().unwrap_or_else(PoisonError::into_inner).confirmed.insert(node.to_owned(), queried_at);
+    }
+
+    /// Records that the machine of a silent node responded to a probe. This is no heartbeat: it renews no lease.
+    pub fn record_machine(&self, node: &str, at: Duration) {
+        self.state.write().unwrap_or_else(PoisonError::into_inner).machine_seen.insert(node.to_owned(), at);
     }
 
     /// Records that nodes are told this heartbeat interval. Must precede telling them.
@@ -114,6 +123,10 @@ impl HeartbeatTable {
 impl Heartbeats for HeartbeatTable {
     fn last_seen(&self, node: &str) -> Option<Duration> {
         self.state.read().unwrap_or_else(PoisonError::into_inner).last_seen.get(node).copied()
+    }
+
+    fn machine_seen(&self, node: &str) -> Option<Duration> {
+        self.state.read().unwrap_or_else(PoisonError::into_inner).machine_seen.get(node).copied()
     }
 
     fn receiving_since(&self, now: Duration) -> Duration {

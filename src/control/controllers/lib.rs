@@ -30,6 +30,7 @@ mod job;
 mod job_ttl;
 mod label_index;
 mod load_balancer;
+mod machines;
 mod namespace;
 mod node_ipam;
 mod node_leases;

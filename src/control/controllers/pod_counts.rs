@@ -13,7 +13,7 @@ pub(crate) struct PodCounts {
     pub ready: i64,
     /// Active and ready for `minReadySeconds`.
     pub available: i64,
-    /// Being deleted, but not terminated yet.
+    /// Being deleted, or replaced on a lost node, but not terminated yet.
     pub terminating: i64,
     /// Time until the next ready pod becomes available.
     pub next_available: Option<Duration>,
@@ -29,7 +29,7 @@ impl PodCounts {
 
         let mut counts = Self::default();
         for pod in all.filter(|pod| !pod.is_terminal()) {
-            if pod.deleting {
+            if pod.deleting || pod.is_replaced() {
                 counts.terminating += 1;
                 continue;
             }

@@ -1,17 +1,20 @@
 //! Keeps the condition `raftsman.io/Protected` of running pods with an identity current.
 
 use crate::fencing;
+use crate::taint_eviction::has_default_toleration;
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, Pod, PodCondition};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use raftsman_api::fencing::{PROTECTED_CONDITION, Protection, has_identity};
+use raftsman_api::fencing::{PROTECTED_CONDITION, Rules, WaitReason, chooses_freeze, has_identity, workload_wait};
 use raftsman_api::volumes::POD_CLAIM_INDEX;
 use raftsman_apimachinery::conditions;
 use raftsman_config::FencingMode;
 use raftsman_reconciler::objects::{self, CSI_DRIVERS, NODES, POD_NODE, PODS, STATEFUL_SETS, VOLUMES};
 use raftsman_reconciler::{Action, Controller, Now, Plan, WorkKey, ownership, pods};
-use raftsman_state::{Change, Key, Object, Resource, View};
+use raftsman_state::{Change, Key, Object, Resource, View, level};
 use serde_json::json;
 use std::time::Duration;
+
+const PROTECTED_MESSAGE: &str = "the pod is frozen if its node is lost, so that it can be replaced";
 
 pub struct PodProtection {
     pub fencing_mode: FencingMode,
@@ -23,7 +26,7 @@ impl Controller for PodProtection {
     }
 
     fn watches(&self, resource: &Resource) -> bool {
-        [&*PODS, &*NODES, &*VOLUMES, &*CSI_DRIVERS].contains(&resource)
+        [&*PODS, &*NODES, &*VOLUMES, &*CSI_DRIVERS].contains(&resource) || resource.as_str() == level::CLUSTER
     }
 
     fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
@@ -31,6 +34,10 @@ impl Controller for PodProtection {
         if key.resource == *PODS {
             let is_affected = !change.deleted && is_candidate(view, &change.object);
             return if is_affected { vec![key.clone()] } else { Vec::new() };
+        }
+
+        if key.resource.as_str() == level::CLUSTER {
+            return self.all_keys(view);
         }
 
         if key.resource == *VOLUMES {
@@ -63,6 +70,15 @@ impl Controller for PodProtection {
 }
 
 impl PodProtection {
+    /// Leaves out what can change with any other pod or node, such as free capacity.
+    fn wait_reason(&self, pod: &Pod, node: &Node, view: &View) -> Option<WaitReason> {
+        let is_left_to_rule =
+            fencing::rules(view) == Rules::Current && !chooses_freeze(pod) && has_default_toleration(pod);
+
+        fencing::release_wait(pod, node, self.fencing_mode, view)
+            .or_else(|| workload_wait(pod, Rules::Current).filter(|_| is_left_to_rule))
+    }
+
     fn update(&self, view: &View, key: &Key, now: &Now) -> Option<Action> {
         let (object, pod) = objects::get::<Pod>(view, key)?;
         if object.meta.deleting || pods::phase(&pod) != "Running" || !has_identity(&pod) {
@@ -74,13 +90,12 @@ impl PodProtection {
             return None;
         }
 
-        let protection = fencing::protection(&pod, self.fencing_mode, view)?;
-        let is_protected = protection == Protection::Protected;
+        let wait = self.wait_reason(&pod, &*objects::decode::<Node>(node)?, view);
         let condition = PodCondition {
             type_: PROTECTED_CONDITION.to_owned(),
-            status: if is_protected { "True" } else { "False" }.to_owned(),
-            reason: Some(protection.reason().to_owned()),
-            message: Some(protection.to_string()),
+            status: if wait.is_none() { "True" } else { "False" }.to_owned(),
+            reason: Some(wait.as_ref().map_or("Fenced", WaitReason::name).to_owned()),
+            message: Some(wait.map_or_else(|| PROTECTED_MESSAGE.to_owned(), |reason| reason.to_string())),
             last_transition_time: Some(Time(now.time)),
             ..PodCondition::default()
         };
@@ -115,11 +130,9 @@ mod tests {
     use super::*;
     use crate::HeartbeatTable;
     use crate::pod_gc::PodGc;
-    use crate::taint_eviction::TaintEviction;
     use raftsman_api::fencing::{ANNOTATION, CONDITION};
     use raftsman_apimachinery::meta;
     use raftsman_apimachinery::value::At;
-    use raftsman_reconciler::placement::FixedPlacement;
     use raftsman_reconciler::testing::Cluster;
     use serde_json::Value;
     use std::sync::Arc;
@@ -181,12 +194,13 @@ mod tests {
             (csi("files", "ReadWriteOnce"), json!({}), FencingMode::Auto, "UnrevocableVolume"),
             (csi("disks", "ReadWriteMany"), json!({}), FencingMode::Auto, "UnrevocableVolume"),
             (csi("disks", "ReadWriteOnce"), json!({}), FencingMode::Auto, "Fenced"),
+            (json!({"hostPath": {"path": "/data"}}), json!({}), FencingMode::Freeze, "HostPath"),
         ] {
             let (mut cluster, pod) = cluster_with_volume(&volume);
             cluster.edit(&pod, |pod| pod["metadata"]["annotations"] = annotations);
             assert_eq!(reason(&mut cluster, &pod, fencing_mode), expected, "{volume}");
 
-            let eviction = TaintEviction::new(0, fencing_mode, Arc::new(FixedPlacement { fits: true }));
+            let eviction = crate::fixtures::taint_eviction(fencing_mode);
             let heartbeats = Arc::new(HeartbeatTable::default());
             let gc =
                 PodGc { terminated_threshold: 0, heartbeats, fencing_deadline: Duration::from_secs(30), fencing_mode };
@@ -204,7 +218,7 @@ mod tests {
 
     #[test]
     fn the_condition_follows_a_growing_cluster() {
-        let (mut cluster, pod) = cluster_with_volume(&json!({}));
+        let (mut cluster, pod) = cluster_with_volume(&json!({"csi": {"driver": "disks", "volumeHandle": "h"}}));
         cluster.edit(&pod, |pod| pod["status"]["conditions"] = json!([]));
 
         for (declared, expected) in [("kubernetes", "FencingDisabled"), ("freeze", "StartedUnfenced")] {

@@ -18,6 +18,7 @@ use crate::ingress_class::IngressClassController;
 use crate::job::JobController;
 use crate::job_ttl::JobTtl;
 use crate::load_balancer::LoadBalancerController;
+use crate::machines::Machines;
 use crate::namespace::NamespaceController;
 use crate::node_ipam::NodeIpam;
 use crate::node_leases::NodeLeases;
@@ -112,6 +113,7 @@ pub fn all(settings: Settings) -> Vec<Arc<dyn Controller>> {
         Arc::new(TaintEviction::new(
             settings.default_toleration_seconds,
             settings.fencing_mode,
+            Machines { heartbeats: settings.heartbeats.clone(), configured_grace_period: settings.node_grace_period },
             settings.placement.clone(),
         )),
         Arc::new(DeploymentController::default()),

@@ -12,6 +12,9 @@ pub trait PlacementCheck: Send + Sync + 'static {
 
     /// Whether an additional pod like this one fits on the node, without preemption.
     fn fits_copy(&self, view: &View, pod: &Object, node: &str) -> bool;
+
+    /// Whether the scheduler has a profile of this `spec.schedulerName`. If not, its filters say nothing about the pod.
+    fn has_profile(&self, scheduler_name: &str) -> bool;
 }
 
 /// The same response for every pod, for tests and simulations.
@@ -26,5 +29,9 @@ impl PlacementCheck for FixedPlacement {
 
     fn fits_copy(&self, _view: &View, _pod: &Object, _node: &str) -> bool {
         self.fits
+    }
+
+    fn has_profile(&self, scheduler_name: &str) -> bool {
+        scheduler_name == "default-scheduler"
     }
 }

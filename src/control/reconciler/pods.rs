@@ -61,7 +61,7 @@ pub fn affects_counts(change: &Change) -> bool {
     };
     let state = |object: &Object| {
         let pod = PodSummary::of(object);
-        (pod.is_terminal(), pod.deleting, pod.ready, pod.ready_since)
+        (pod.is_terminal(), pod.deleting, pod.ready, pod.ready_since, pod.failover)
     };
     let old = &previous.meta;
     let new = &change.object.meta;

@@ -91,6 +91,18 @@ pub fn conditions(old: &Value, reported: &Value) -> Value {
     Value::Array(merged)
 }
 
+/// Adds to a node's report which failover rules apply. Its agent learns that from the stored Node, which it also has
+/// after a boot without masters.
+pub fn with_failover_rules(mut reported: Value, rules: fencing::Rules) -> Value {
+    if rules == fencing::Rules::Current
+        && let Some(annotations) = reported.pointer_mut("/metadata/annotations").and_then(Value::as_object_mut)
+    {
+        annotations.insert(fencing::RULES_ANNOTATION.to_owned(), fencing::Rules::FIRST_LEVEL.to_string().into());
+    }
+
+    reported
+}
+
 /// Merges in the labels and annotations that the node's agent owns.
 pub fn node_metadata(node: &Value, reported: &Value) -> Value {
     let mut merged = node.clone();

@@ -9,6 +9,7 @@ use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::auth::node_uses_volume;
 use raftsman_apiserver::write::{Api, Caller, DeleteOptions, Target, WriteOptions};
 use raftsman_config::Role;
+use raftsman_controllers::fencing::rules;
 use raftsman_master_base::Identity;
 use raftsman_pki::MASTERS_GROUP;
 use raftsman_proto::v1::{Answer, EventReport, NodeReport, PodAdmission, PodGone, PodReport, VolumeReport};
@@ -141,7 +142,8 @@ impl Reports {
     pub async fn node(&self, report: &NodeReport) -> Result<(), Status> {
         let reported: Value = serde_json::from_slice(&report.json)
             .map_err(|e| Status::bad_request(format!("report of node {}: {e}", self.node)))?;
-        let reported = self.without_unreachable_witness(reported);
+        let reported =
+            merge::with_failover_rules(self.without_unreachable_witness(reported), rules(&self.api.store().view()));
 
         let target = target("", "nodes", "", &self.node)?;
         self.store_fenced_volumes(&target, &reported).await?;

@@ -6,7 +6,7 @@ use super::{SPARE, World};
 use crate::hosts::{Host, Run, SIMULATED_WORKLOADS, Workload};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
-use raftsman_api::fencing::{FencingPolicy, Mobility, Obstacle, fences_while_running, is_tied_to_node};
+use raftsman_api::fencing::{Failover, FencingPolicy, Rules, fences_while_running, is_tied_to_node, storage_wait};
 use raftsman_api::heartbeat;
 use raftsman_api::lineage::boot::{ran_elsewhere, waits_for_master};
 use raftsman_api::lineage::history::{Conflict, Lineage, NodeEncounter, Reaction, may_follow, react_to_node};
@@ -156,7 +156,7 @@ impl World {
             let has_expired = workload == Workload::Pinned
                 && node.tainted_at.is_some_and(|added| watched_since(timestamp(added), &now) >= TOLERATION);
 
-            if has_expired || (!holds_lease && Obstacle::for_pod(object, &lookup).is_none()) {
+            if has_expired || (!holds_lease && Failover::for_pod(object, Rules::Current, &lookup) == Failover::Evict) {
                 // Freezing does not stop the writes that are queued for NFS.
                 if pod.has_grant && workload != Workload::Nfs {
                     node.containers[workload as usize] = None;
@@ -255,11 +255,9 @@ impl World {
 
 /// For a pod that the node's policy covers.
 fn requests_grant(pod: &Pod, running: Option<Container>) -> bool {
-    let mobility = Mobility::for_pod(pod, pods::claim_mobility);
-
     match running {
-        Some(_) => fences_while_running(pod, mobility, pods::claim_mobility),
-        None => mobility == Mobility::Movable,
+        Some(_) => fences_while_running(pod, Rules::Current, pods::bound_volume),
+        None => storage_wait(pod, Rules::Current, pods::bound_volume).is_none(),
     }
 }
 
@@ -267,7 +265,7 @@ fn requests_grant(pod: &Pod, running: Option<Container>) -> bool {
 fn starts_from_cache(index: usize, workload: Workload, pod: BoundPod) -> bool {
     let object = pods::object(workload, pod.has_grant);
     let address = if index == SPARE { CLONE_ADDRESS } else { HOST_ADDRESS };
-    let is_pinned = is_tied_to_node(object, pods::claim_mobility) && !ran_elsewhere(object, &[Some(address)]);
+    let is_pinned = is_tied_to_node(object, pods::bound_volume) && !ran_elsewhere(object, &[Some(address)]);
 
     !pod.has_grant && !waits_for_master(object, is_pinned)
 }

@@ -4,7 +4,7 @@ use crate::hosts::{SIMULATED_WORKLOADS, Workload};
 use k8s_openapi::api::core::v1::{PersistentVolume, Pod, PodSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use raftsman_api::fencing::{
-    ANNOTATION, CONDITION, FailoverLookup, FencingPolicy, Mobility, Protection, StorageLookup,
+    ANNOTATION, CONDITION, FailoverLookup, FencingPolicy, Rules, StorageLookup, WaitReason, release_wait,
 };
 use raftsman_config::FencingMode;
 use serde_json::json;
@@ -35,9 +35,6 @@ fn build(workload: Workload, grant_status: &str) -> Pod {
     let status = json!({ "hostIP": HOST_ADDRESS, "startTime": "2020-01-01T00:00:00Z", "conditions": [grant] });
     let mut pod = json!({ "metadata": { "ownerReferences": [owner] }, "spec": { "containers": [] }, "status": status });
 
-    // As on real hosts, where pods record their runs there.
-    pod["spec"]["volumes"] = json!([{ "name": "ticks", "hostPath": { "path": "/ticks" } }]);
-
     match workload {
         Workload::Pinned => pod["spec"]["nodeSelector"] = json!({ "kubernetes.io/hostname": "first" }),
         Workload::Local => {
@@ -52,8 +49,8 @@ fn build(workload: Workload, grant_status: &str) -> Pod {
     serde_json::from_value(pod).unwrap_or_default()
 }
 
-pub fn claim_mobility(_claim: &str) -> Option<Mobility> {
-    Some(Mobility::for_volume(&VOLUME))
+pub fn bound_volume(_claim: &str) -> Option<Arc<PersistentVolume>> {
+    Some(Arc::clone(&VOLUME))
 }
 
 pub struct Lookup {
@@ -62,8 +59,8 @@ pub struct Lookup {
 }
 
 impl StorageLookup for Lookup {
-    fn bound_volume(&self, _claim: &str) -> Option<Arc<PersistentVolume>> {
-        Some(Arc::clone(&VOLUME))
+    fn bound_volume(&self, claim: &str) -> Option<Arc<PersistentVolume>> {
+        bound_volume(claim)
     }
 
     fn driver_attaches(&self, _driver: &str) -> bool {
@@ -72,16 +69,16 @@ impl StorageLookup for Lookup {
 }
 
 impl FailoverLookup for Lookup {
-    fn claim_mobility(&self, claim: &str) -> Option<Mobility> {
-        claim_mobility(claim)
+    fn release_wait(&self, pod: &Pod) -> Option<WaitReason> {
+        release_wait(pod, self.policy, FencingMode::Auto, Rules::Current, self)
     }
 
     fn controller_names_node(&self, _owner: &OwnerReference) -> bool {
         false
     }
 
-    fn protection(&self, pod: &Pod) -> Option<Protection> {
-        Some(Protection::for_pod(pod, self.policy, FencingMode::Auto, self))
+    fn is_scheduled_here(&self, _owner: &OwnerReference, _spec: &PodSpec) -> bool {
+        true
     }
 
     fn has_other_node(&self, spec: &PodSpec) -> bool {

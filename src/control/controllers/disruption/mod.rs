@@ -166,8 +166,10 @@ fn compute_status(
         plan.requeue(Duration::try_from(left).unwrap_or_default());
     }
 
+    // A replaced pod that is ready again is about to displace its replacement, so only one of them counts.
     let healthy = covered
         .iter()
+        .filter(|pod| !PodSummary::of(pod).is_replaced())
         .filter(|pod| !pod.meta.deleting && PodSummary::of(pod).ready && !disrupted.contains_key(pod.key.name()));
     let healthy = i64::try_from(healthy.count()).unwrap_or(i64::MAX);
 

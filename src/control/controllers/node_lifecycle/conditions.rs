@@ -14,7 +14,7 @@ pub(super) fn ready_status(node: &Node) -> Option<&str> {
     condition(node, "Ready")
 }
 
-pub(super) fn ready_transition_time(node: &Node) -> Option<Timestamp> {
+pub(crate) fn ready_transition_time(node: &Node) -> Option<Timestamp> {
     let conditions = node.status.as_ref()?.conditions.as_ref()?;
     let ready_condition = conditions.iter().find(|condition| condition.type_ == "Ready")?;
     ready_condition.last_transition_time.as_ref().map(|time| time.0)
@@ -61,7 +61,7 @@ pub(super) fn mark_unknown(object: &Object, node: &Node, now: &Now) -> Vec<Actio
 }
 
 /// Whether the node is not ready because its machine is shutting down. The message is the kubelet's.
-pub(super) fn is_shutting_down(node: &Node) -> bool {
+pub(crate) fn is_shutting_down(node: &Node) -> bool {
     let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
     conditions.any(|condition| {
         condition.type_ == "Ready"

@@ -9,12 +9,14 @@ mod taints;
 mod tests;
 mod zones;
 
+use crate::machines::Machines;
 use crate::taint_eviction::only_records_watched_time;
 use crate::{Heartbeats, NodeSummary, node_leases, simulation};
 use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use raftsman_api::fencing::has_grant;
 use raftsman_api::heartbeat;
 use raftsman_reconciler::objects::{self, LEASES, NODES, POD_NODE};
 use raftsman_reconciler::{Action, Controller, Now, Plan, TypeMeta, WorkKey, pods};
@@ -23,6 +25,8 @@ use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 use taints::Eviction;
+
+pub(crate) use conditions::{is_shutting_down, ready_transition_time};
 
 /// How long a cluster that has just started waits for a node's first heartbeat (upstream `--node-startup-grace-period`).
 const STARTUP_GRACE_PERIOD: Duration = Duration::from_secs(60);
@@ -82,6 +86,33 @@ impl NodeLifecycle {
             delay.max(STARTUP_GRACE_PERIOD.saturating_sub(now.mono))
         } else {
             delay
+        }
+    }
+
+    /// Takes the pods of a node that is not ready out of their Services. If only its agent is silent, they still serve and
+    /// are not replaced, so they stay ready for Kubernetes' grace period, or until they are frozen.
+    fn mark_pods_not_ready(&self, plan: &mut Plan, view: &View, object: &Object, node: &Node, now: &Now) {
+        let name = object.key.name();
+        let heartbeats = Arc::clone(&self.heartbeats);
+        let machines = Machines { heartbeats, configured_grace_period: self.configured_grace_period };
+        let lost_in = machines.lost_in(view, name, now).filter(|_| NodeSummary::of(object).is_silent);
+
+        // The monotonic clock bounds the wait if the transition time comes from a clock that is ahead.
+        let by_transition = ready_transition_time(node).map_or(Duration::MAX, |since| now.since(since));
+        let silence = now.mono.saturating_sub(self.heartbeats.last_seen(name).unwrap_or_default());
+        let unknown_for = by_transition.max(silence.saturating_sub(self.grace_period()));
+
+        let unfenced_delay = machines.extra_grace_period();
+        let fenced_delay = unfenced_delay.min(machines.freeze_delay(node));
+
+        for object in view.by_index(POD_NODE, name) {
+            let Some(pod) = objects::decode::<Pod>(object).filter(pods::is_ready) else { continue };
+            let delay = if has_grant(&pod) { fenced_delay } else { unfenced_delay };
+
+            match lost_in.filter(|_| unknown_for < delay) {
+                Some(lost_in) => plan.requeue(lost_in.min(delay - unknown_for)),
+                None => plan.chain(mark_not_ready(object, &pod, now)),
+            }
         }
     }
 
@@ -168,23 +199,18 @@ impl Controller for NodeLifecycle {
         if let Some(desired) = taints::desired(&node, Eviction::Continue, now) {
             plan.push(Action::patch(object, json!({ "spec": { "taints": desired } })));
         }
-        if !alive {
-            for pod in view.by_index(POD_NODE, object.key.name()) {
-                plan.chain(mark_not_ready(pod, now));
-            }
-        }
 
         plan.requeue_after = recheck_in;
+        if !alive {
+            self.mark_pods_not_ready(&mut plan, view, object, &node, now);
+        }
+
         plan.limit_burst()
     }
 }
 
 /// Marks a ready pod as not ready because its node is not.
-fn mark_not_ready(object: &Object, now: &Now) -> Vec<Action> {
-    let Some(pod) = objects::decode::<Pod>(object).filter(pods::is_ready) else {
-        return Vec::new();
-    };
-
+fn mark_not_ready(object: &Object, pod: &Pod, now: &Now) -> Vec<Action> {
     let mut conditions = pod.status.as_ref().and_then(|status| status.conditions.clone()).unwrap_or_default();
     for ready in conditions.iter_mut().filter(|condition| condition.type_ == "Ready") {
         ready.status = "False".to_owned();

@@ -400,3 +400,26 @@ fn silent_node_is_lost_when_the_clock_is_before_its_creation() {
     assert_eq!(fixture.taints("n1"), LOST);
     assert_eq!(fixture.ready(&node("n2")), "True");
 }
+
+#[test]
+fn pods_of_a_silent_agent_stay_ready_while_their_machine_responds() {
+    // The machine responds for this many seconds, and its pod is unready after that many.
+    for (is_fenced, responds_for, unready_after) in [(false, 100, 50), (false, 20, 25), (true, 100, 30)] {
+        let mut fixture = Fixture::new(&["n1", "n2"]);
+        let pod = Key::new(&PODS, "x", "on-n1");
+        let deadline = json!({raftsman_api::fencing::DEADLINE_ANNOTATION: "30"});
+        fixture.cluster.edit(&node("n1"), |node| node["metadata"]["annotations"] = deadline);
+
+        let grant =
+            json!({"type": raftsman_api::fencing::CONDITION, "status": if is_fenced { "True" } else { "False" }});
+        fixture.cluster.edit(&pod, |pod| pod["status"]["conditions"].as_array_mut().unwrap().push(grant));
+
+        for second in 1..=unready_after {
+            assert_eq!(fixture.ready(&pod), "True", "before second {second} of {unready_after}");
+            fixture.heartbeats.record_machine("n1", Duration::from_secs(responds_for.min(second)));
+            fixture.advance(1, &["n2"]);
+        }
+
+        assert_eq!(fixture.ready(&pod), "False", "after {unready_after} s");
+    }
+}

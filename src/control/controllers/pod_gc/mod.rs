@@ -15,7 +15,7 @@ use crate::fencing::{
     self, CONFIRMATION_RECHECK_INTERVAL, CONFIRMATION_TIMEOUT, PodStorage, ReleaseDecision, is_unseen_since_restore,
 };
 use k8s_openapi::api::core::v1::{Node, Pod};
-use raftsman_api::fencing::{Mobility, has_identity, unrevocable_volume};
+use raftsman_api::fencing::{WaitReason, has_identity, unrevocable_volume};
 use raftsman_config::FencingMode;
 use raftsman_reconciler::objects::{self, NODES, POD_NODE, PODS};
 use raftsman_reconciler::plan::BURST;
@@ -192,10 +192,10 @@ impl PodGc {
             && last_seen.is_none()
             && node_name.is_some_and(|name| is_unseen_since_restore(view, name));
 
-        let mobility = fencing::mobility(pod, view);
+        let storage_wait = fencing::storage_wait(pod, view);
         let storage = PodStorage { pod, view };
         let unrevocable = unrevocable_volume(pod, self.fencing_mode, &storage).filter(|_| has_identity(pod));
-        let is_movable = is_node_gone || (mobility == Mobility::Movable && unrevocable.is_none());
+        let is_movable = is_node_gone || (storage_wait.is_none() && unrevocable.is_none());
 
         if is_stale && !is_node_gone && (!is_movable || has_unfenced_identity(pod, registered, self.fencing_deadline)) {
             plan.push(events::unseen_since_restore(object, node_name.unwrap_or_default()));
@@ -230,7 +230,9 @@ impl PodGc {
                 plan.push(events::fencing_unconfirmed(object, node_name.unwrap_or_default()));
                 plan.requeue(CONFIRMATION_TIMEOUT);
             }
-            ReleaseDecision::Never if mobility == Mobility::Unknown => plan.requeue(UNBOUND_CLAIM_RECHECK_INTERVAL),
+            ReleaseDecision::Never if storage_wait == Some(WaitReason::UnboundClaim) => {
+                plan.requeue(UNBOUND_CLAIM_RECHECK_INTERVAL)
+            }
             ReleaseDecision::Never => {
                 if let Some(volume) = unrevocable.filter(|_| !node.is_some_and(fencing::is_ready)) {
                     plan.push(events::unrevocable_volume(object, node_name.unwrap_or_default(), volume));

@@ -3,6 +3,7 @@
 //! Mirrors Kubernetes' `pkg/controller/replicaset/replica_set.go` and
 //! `pkg/controller/replication/replication_controller.go`.
 
+mod failover;
 mod owner;
 mod rank;
 pub(crate) mod rebalance;
@@ -75,7 +76,7 @@ impl<T: Replicated> Controller for ReplicasController<T> {
         let (owned, changes) =
             ownership::claim_pods(view, &owner.subject, &owner.selector, |_| true, PodSummary::is_active);
         let (mut active, others): (Vec<SummarizedPod<'_>>, Vec<SummarizedPod<'_>>) =
-            owned.into_iter().partition(|(_, pod)| pod.is_active());
+            owned.into_iter().partition(|(_, pod)| pod.is_active() && !pod.is_replaced());
         let terminating = others.iter().filter(|(_, pod)| !pod.is_terminal()).count();
 
         // Adoptions and releases first; the next plan sees their result.
@@ -83,6 +84,7 @@ impl<T: Replicated> Controller for ReplicasController<T> {
         changes.into_iter().for_each(|change| plan.push(change));
         if !owner.subject.is_deleting() && !claiming {
             manage(&mut plan, view, &owner, &mut active, now);
+            failover::clean_up(&mut plan, &owner, &active, &others);
         }
 
         let (patch, delay) = status::patch(typed.as_ref(), &owner, &active, terminating, now);
@@ -122,6 +124,7 @@ fn manage(plan: &mut Plan, view: &View, owner: &Owner, active: &mut [SummarizedP
         }
     } else if active.len() > desired {
         rank::sort(view, owner, active, now);
+        failover::rank_replacements_first(active);
 
         // Rebalancing removes its additional pod, or the one that it replaces.
         let surge_pod = owner.rebalance.surge.as_ref().map(|surge| surge.pod.as_str()).filter(|_| desired > 0);

@@ -1,31 +1,34 @@
 //! Taint eviction controller: evicts pods from nodes with `NoExecute` taints, immediately or after their
 //! `tolerationSeconds`.
 //!
-//! Mirrors Kubernetes' `pkg/controller/tainteviction/taint_eviction.go`.
+//! Mirrors Kubernetes' `pkg/controller/tainteviction/taint_eviction.go`. On a lost node, [`period`] turns the default
+//! toleration into what [`raftsman_api::fencing::Failover`] allows, and [`condition`] shows the result on the pod.
 
-mod failover;
+mod condition;
+mod lookup;
 mod node_search;
+mod period;
 mod watched;
 
+pub(crate) use period::has_default_toleration;
 pub(crate) use watched::only_records_watched_time;
 pub use watched::watched_since;
 
-use crate::{NodeSummary, fencing};
-use failover::ViewLookup;
+use crate::NodeSummary;
+use crate::machines::Machines;
 use k8s_openapi::api::core::v1::{Node, Pod, Taint, Toleration};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use lookup::PodContext;
 use node_search::NodeSearch;
-use raftsman_api::fencing::{ANNOTATION, Mobility, Obstacle};
 use raftsman_api::taints::{WATCHED_ANNOTATION, tolerates};
 use raftsman_config::FencingMode;
 use raftsman_reconciler::objects::{self, NODES, POD_NODE, PODS};
 use raftsman_reconciler::placement::PlacementCheck;
-use raftsman_reconciler::{Action, Controller, Now, Plan, TypeMeta, WorkKey, pods};
+use raftsman_reconciler::{Action, Controller, Now, Plan, PodSummary, TypeMeta, WorkKey, pods};
 use raftsman_state::Key;
 use raftsman_state::{Change, Object, Resource, View};
 use serde_json::json;
 use std::sync::Arc;
-use std::time::Duration;
 use watched::{Timer, WatchedTime};
 
 /// A timestamp up to this far in the future is still used.
@@ -33,75 +36,33 @@ const MAX_CLOCK_SKEW_SECONDS: i64 = 60;
 const NO_EXECUTE: &str = "NoExecute";
 /// The taints for which admission adds a default toleration.
 const LOST_NODE_TAINTS: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
-/// The shortest default toleration of a pod that cannot fail over; upstream's default for all pods.
-const EXTENDED_TOLERATION_SECONDS: i64 = 300;
-/// How often a pod that no other node accepts is reconsidered.
-const OTHER_NODE_RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 pub struct TaintEviction {
     /// `tolerationSeconds` of the tolerations that admission adds.
     default_toleration_seconds: i64,
     fencing_mode: FencingMode,
+    machines: Machines,
     node_search: NodeSearch,
     placement: Arc<dyn PlacementCheck>,
 }
 
 impl TaintEviction {
-    pub fn new(default_toleration_seconds: i64, fencing_mode: FencingMode, placement: Arc<dyn PlacementCheck>) -> Self {
-        Self { default_toleration_seconds, fencing_mode, node_search: NodeSearch::default(), placement }
-    }
-
-    /// Whether admission adds exactly this toleration. An equal one from the pod's author is indistinguishable.
-    fn is_default(&self, toleration: &Toleration) -> bool {
-        toleration.key.as_deref().is_some_and(|key| LOST_NODE_TAINTS.contains(&key))
-            && toleration.operator.as_deref() == Some("Exists")
-            && toleration.effect.as_deref() == Some(NO_EXECUTE)
-            && toleration.toleration_seconds == Some(self.default_toleration_seconds)
-    }
-
-    /// What keeps the pod from failing over at once. A fencing annotation or a configured toleration takes precedence.
-    fn obstacle(&self, object: &Object, pod: &Pod, view: &View, now: &Now) -> Option<Obstacle> {
-        let is_annotated = pod.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(ANNOTATION));
-        if is_annotated || self.default_toleration_seconds != 0 {
-            return None;
-        }
-
-        Obstacle::for_pod(pod, &ViewLookup { pod: object, view, controller: self, now })
-    }
-
-    /// The toleration's effective period; `None` if it never expires. The default is extended for a pod that an early
-    /// eviction would not help.
-    fn period(
-        &self,
-        toleration: &Toleration,
-        object: &Object,
-        pod: &Pod,
-        view: &View,
-        now: &Now,
-    ) -> Option<TolerationPeriod> {
-        let seconds = toleration.toleration_seconds?;
-        let stated = TolerationPeriod { seconds, obstacle: None };
-        if !self.is_default(toleration) {
-            return Some(stated);
-        }
-
-        let obstacle = match fencing::mobility(pod, view) {
-            Mobility::Pinned => Some(Obstacle::TiedToNode),
-            Mobility::Movable | Mobility::Unknown => self.obstacle(object, pod, view, now),
-        };
-
-        Some(match obstacle {
-            Some(_) => TolerationPeriod { seconds: seconds.max(EXTENDED_TOLERATION_SECONDS), obstacle },
-            None => stated,
-        })
+    pub fn new(
+        default_toleration_seconds: i64,
+        fencing_mode: FencingMode,
+        machines: Machines,
+        placement: Arc<dyn PlacementCheck>,
+    ) -> Self {
+        Self { default_toleration_seconds, fencing_mode, machines, node_search: NodeSearch::default(), placement }
     }
 }
 
-/// How long a pod tolerates a taint.
-struct TolerationPeriod {
-    seconds: i64,
-    /// Why the period was extended.
-    obstacle: Option<Obstacle>,
+fn is_lost_node_taint(taint: &Taint) -> bool {
+    LOST_NODE_TAINTS.contains(&taint.key.as_str())
+}
+
+fn has_failover_condition(pod: &Object) -> bool {
+    PodSummary::of(pod).failover.is_some()
 }
 
 fn no_execute_taints(node: &Node) -> Vec<Taint> {
@@ -133,8 +94,13 @@ impl Controller for TaintEviction {
         if key.resource == *NODES {
             let current = taints_of(&change.object);
             if change.previous.as_ref().map(|node| taints_of(node)).unwrap_or_default() == current {
-                return Vec::new();
+                // A node can lose its taints before it returns, when no healthy node is left.
+                let is_ready = |node: &Object| NodeSummary::of(node).is_ready;
+                if change.previous.as_deref().is_none_or(is_ready) || !is_ready(&change.object) {
+                    return Vec::new();
+                }
             }
+
             let pods = view.by_index(POD_NODE, key.name()).map(|pod| pod.key.clone());
             return pods.chain([key.clone()]).collect();
         }
@@ -142,19 +108,22 @@ impl Controller for TaintEviction {
         // Pods change often and few nodes have such taints. When a node is tainted, its pods are queued above.
         let node = change.object.meta.field("spec.nodeName").filter(|node| !node.is_empty());
         let node = node.filter(|_| key.resource == *PODS && !change.object.meta.deleting);
-        let node = node.and_then(|node| view.get(&Key::new(&NODES, "", node)));
-        let tainted = node.filter(|node| NodeSummary::of(node).has_no_execute_taint);
-        tainted.map(|node| vec![key.clone(), node.key.clone()]).unwrap_or_default()
+        match node.and_then(|node| view.get(&Key::new(&NODES, "", node))) {
+            Some(node) if NodeSummary::of(node).has_no_execute_taint => vec![key.clone(), node.key.clone()],
+            Some(_) if has_failover_condition(&change.object) => vec![key.clone()],
+            _ => Vec::new(),
+        }
     }
 
     fn all_keys(&self, view: &View) -> Vec<WorkKey> {
         let tainted = view.list(&NODES, None).filter(|node| NodeSummary::of(node).has_no_execute_taint);
-        tainted
-            .flat_map(|node| {
-                let pods = view.by_index(POD_NODE, node.key.name()).map(|pod| pod.key.clone());
-                pods.chain([node.key.clone()])
-            })
-            .collect()
+        let on_tainted = tainted.flat_map(|node| {
+            let pods = view.by_index(POD_NODE, node.key.name()).map(|pod| pod.key.clone());
+            pods.chain([node.key.clone()])
+        });
+        let marked = view.list(&PODS, None).filter(|pod| has_failover_condition(pod));
+
+        on_tainted.chain(marked.map(|pod| pod.key.clone())).collect()
     }
 
     fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
@@ -210,7 +179,7 @@ fn sync_node(view: &View, key: &WorkKey, now: &Now) -> Plan {
 /// Sets the missing `timeAdded` of a `NoExecute` taint. Resets that of a lost node if it is in the future.
 fn with_time_added(taint: &Taint, now: &Now) -> Taint {
     let needs_time = match &taint.time_added {
-        Some(added) => LOST_NODE_TAINTS.contains(&taint.key.as_str()) && is_far_ahead(added, now),
+        Some(added) => is_lost_node_taint(taint) && is_far_ahead(added, now),
         None => true,
     };
 
@@ -237,41 +206,38 @@ fn sync_pod(controller: &TaintEviction, view: &View, key: &WorkKey, now: &Now) -
         return plan;
     };
 
+    let context = PodContext { controller, view, now, object: &object, pod: &pod, node: &node };
+    let taints = no_execute_taints(&node);
     let watched_time = WatchedTime::from_node(&node, view);
-    for taint in no_execute_taints(&node) {
-        let first = first_toleration(&pod, &taint);
-        let left = match first.map(|toleration| controller.period(toleration, &object, &pod, view, now)) {
-            None => Duration::ZERO,
-            Some(None) => continue,
-            Some(Some(TolerationPeriod { seconds, obstacle })) => {
-                if obstacle == Some(Obstacle::NoOtherNode) {
-                    plan.requeue(OTHER_NODE_RECHECK_INTERVAL);
-                }
+    let mut outcome = None;
 
-                let tolerated = Duration::from_secs(u64::try_from(seconds).unwrap_or(0));
-                // Wait for `timeAdded` to be set; that change queues this pod again.
-                let Some(timer) = Timer::new(&taint, &pod) else {
-                    if tolerated.is_zero() {
-                        return evict(&object, &pod, now);
-                    }
-                    continue;
-                };
-
-                let elapsed = watched_time.elapsed(&timer, now);
-                // Later rechecks do not repeat the Event.
-                if let Some(obstacle) = obstacle.filter(|_| elapsed < OTHER_NODE_RECHECK_INTERVAL) {
-                    let message = format!("The pod waits up to {seconds} s for its lost node: {obstacle}");
-                    plan.push(objects::warning_event(&object, TypeMeta::POD, "FailoverDelayed", message));
-                }
-
-                tolerated.saturating_sub(elapsed)
-            }
+    for taint in &taints {
+        let Some(toleration) = first_toleration(&pod, taint) else {
+            return evict(&object, &pod, now);
         };
-        if left.is_zero() {
+
+        let elapsed = Timer::new(taint, &pod).map(|timer| watched_time.elapsed(&timer, now));
+        let Some(period) = period::for_toleration(&context, taint, toleration, elapsed.unwrap_or_default()) else {
+            continue;
+        };
+        if period.length <= elapsed.unwrap_or_default() {
             return evict(&object, &pod, now);
         }
-        plan.requeue(left);
+
+        // Wait for `timeAdded` to be set; that change queues this pod again.
+        let Some(elapsed) = elapsed else { continue };
+        let left = period.length - elapsed;
+        plan.requeue(period.recheck_in.map_or(left, |recheck_in| recheck_in.min(left)));
+
+        outcome = outcome.or(period.outcome.map(|outcome| (outcome, period.length)));
     }
+
+    if let Some((outcome, period)) = outcome {
+        plan.chain(condition::show(&context, &outcome, period));
+    } else if !taints.iter().any(is_lost_node_taint) {
+        condition::plan_return(&context, &mut plan);
+    }
+
     plan
 }
 

@@ -3,7 +3,7 @@
 //!
 //! The search applies the scheduler's filters, but does not ask its extenders.
 
-use super::{LOST_NODE_TAINTS, no_execute_taints};
+use super::{is_lost_node_taint, no_execute_taints};
 use crate::NodeSummary;
 use crate::fencing::bound_volume;
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PodSpec};
@@ -83,7 +83,7 @@ fn is_suitable(object: &Object, spec: &PodSpec, volumes: &[Arc<PersistentVolume>
     }
 
     objects::decode::<Node>(object).is_some_and(|node| {
-        let is_lost = no_execute_taints(&node).iter().any(|taint| LOST_NODE_TAINTS.contains(&taint.key.as_str()));
+        let is_lost = no_execute_taints(&node).iter().any(is_lost_node_taint);
         !is_lost && accepts(&node, spec) && volumes.iter().all(|volume| is_reachable_from(volume, &node))
     })
 }

@@ -27,6 +27,17 @@ pub enum Phase {
     Unknown,
 }
 
+/// The state of a pod's condition `raftsman.io/Replaced`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FailoverState {
+    /// The pod waits for its lost node.
+    Waiting,
+    /// The pod is kept for its scratch volumes, but another counts in its place.
+    Replaced,
+    /// The pod counts again, and its replacement has yet to go.
+    Returned,
+}
+
 /// Built once per revision of a pod, and kept with it. Labels, owners and the node's name are in the object's `meta`.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct PodSummary {
@@ -42,6 +53,7 @@ pub struct PodSummary {
     pub ready_since: Option<Timestamp>,
     /// Since when the control plane has marked the pod as a `DisruptionTarget`. A mark set by its node does not count.
     pub disrupted_since: Option<Timestamp>,
+    pub failover: Option<FailoverState>,
     /// The highest restart count of a container, init containers excluded.
     pub max_restarts: i32,
     /// The sum of the restart counts of all containers.
@@ -112,6 +124,11 @@ impl PodSummary {
     /// Whether the pod counts as a replica: neither terminated nor terminating.
     pub fn is_active(&self) -> bool {
         !self.is_terminal() && !self.deleting
+    }
+
+    /// Whether the pod's owner has replaced it, although it is not deleted.
+    pub fn is_replaced(&self) -> bool {
+        self.failover == Some(FailoverState::Replaced)
     }
 
     /// Whether the pod has been ready for at least `min_ready`. `Err` holds the time left until then.

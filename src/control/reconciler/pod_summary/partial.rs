@@ -1,8 +1,9 @@
 //! Parses only the fields of a pod that its summary needs, borrowing strings from the JSON.
 
-use super::{DnsName, JOB_TRACKING_FINALIZER, NamedPort, Phase, PodNetwork, PodSummary};
+use super::{DnsName, FailoverState, JOB_TRACKING_FINALIZER, NamedPort, Phase, PodNetwork, PodSummary};
 use crate::pods::DISRUPTION_TARGET;
 use jiff::Timestamp;
+use raftsman_api::fencing::{REPLACED_CONDITION, RETURNED_REASON};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use std::borrow::Cow;
@@ -188,6 +189,7 @@ pub(super) fn summarize(json: &[u8]) -> Result<PodSummary, serde_json::Error> {
         created: time(&metadata.creation_timestamp),
         ready_since: ready.and_then(|condition| time(&condition.last_transition_time)),
         disrupted_since: disrupted.and_then(|condition| time(&condition.last_transition_time)),
+        failover: failover_state(&status),
         max_restarts: restarts(&status.container_statuses).max().unwrap_or(0),
         total_restarts: all_restarts.map(|count| u32::try_from(count).unwrap_or(0)).fold(0, u32::saturating_add),
         deletion_cost: text(&annotations.deletion_cost).parse().unwrap_or(0),
@@ -206,6 +208,16 @@ pub(super) fn summarize(json: &[u8]) -> Result<PodSummary, serde_json::Error> {
 fn true_condition<'a, 'json>(status: &'a Status<'json>, kind: &str) -> Option<&'a Condition<'json>> {
     let matching = status.conditions.iter().flatten().find(|condition| text(&condition.kind) == kind);
     matching.filter(|condition| text(&condition.status) == "True")
+}
+
+fn failover_state(status: &Status<'_>) -> Option<FailoverState> {
+    let condition = status.conditions.iter().flatten().find(|condition| text(&condition.kind) == REPLACED_CONDITION)?;
+
+    Some(match (text(&condition.status), text(&condition.reason)) {
+        ("True", _) => FailoverState::Replaced,
+        (_, RETURNED_REASON) => FailoverState::Returned,
+        _ => FailoverState::Waiting,
+    })
 }
 
 fn restarts(containers: &Option<Vec<ContainerStatus>>) -> impl Iterator<Item = i32> {

@@ -69,6 +69,10 @@ impl PlacementCheck for SchedulerDriver {
             CycleState::new(plugins, &copy, index).is_ok_and(|mut cycle| cycle.fits(node))
         })
     }
+
+    fn has_profile(&self, scheduler_name: &str) -> bool {
+        self.schedulers.profiles.contains_key(scheduler_name)
+    }
 }
 
 impl SchedulerDriver {

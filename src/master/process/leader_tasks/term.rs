@@ -7,8 +7,8 @@ use raftsman_controllers::{HeartbeatTable, Heartbeats as _, Settings, UsageTable
 use raftsman_master_addons::AddonApplier;
 use raftsman_master_admin::CsrSigner;
 use raftsman_master_leader::{
-    ApiExecutor, ApiServices, CaPublishers, EndpointReconciler, MetricsAdapters, SilenceChecks, StoreViews, built_in,
-    metrics, pod_metrics, quorum,
+    ApiExecutor, ApiServices, CaPublishers, EndpointReconciler, MachineProbes, MetricsAdapters, SilenceChecks,
+    StoreViews, built_in, metrics, pod_metrics, quorum,
 };
 use raftsman_master_network::{AnnouncerTask, BackendTask, address_hook};
 use raftsman_reconciler::{Limits, Runner, SystemClock};
@@ -46,6 +46,7 @@ pub async fn lead(
         restart_on_panic("controllers", || term.run_controllers()),
         restart_on_panic("load-balancer-carriers", || term.assign_announcers()),
         restart_on_panic("fencing-witnesses", || term.check_silent_nodes()),
+        restart_on_panic("machine-probes", || term.probe_machines()),
         restart_on_panic("network-backend", || term.maintain_backend()),
         restart_on_panic("usages", || term.collect_pod_metrics()),
         restart_on_panic("certificates", || term.sign_requests()),
@@ -178,6 +179,17 @@ impl<'a> Term<'a> {
             SilenceChecks::new(config, self.store.clone(), nodes.clone(), self.heartbeats.clone(), self.clock.clone());
 
         self.cancel.run_until_cancelled(checks.run()).await;
+    }
+
+    async fn probe_machines(&self) {
+        let probes = MachineProbes {
+            store: self.store.clone(),
+            heartbeats: self.heartbeats.clone(),
+            clock: self.clock.clone(),
+            configured_grace_period: self.shared.config.timing.node_grace_period(),
+        };
+
+        self.cancel.run_until_cancelled(probes.run()).await;
     }
 
     async fn maintain_backend(&self) {

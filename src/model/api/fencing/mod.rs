@@ -54,7 +54,9 @@
 //! declares: it starts fencing before declaring it, and stops only after the Node shows the change. A pod that has
 //! received a grant is fenced for its lifetime. Admission webhooks and policies do not see the grant.
 //!
-//! A [`Mobility::Pinned`] pod is neither frozen nor released. A pod with an [`unrevocable_volume`] is not released.
+//! A pod whose data might not follow it ([`storage_wait`]) is neither frozen nor released. A pod with an
+//! [`unrevocable_volume`] is not released. Level 5 widens the first class, and a node learns of that level after the
+//! leaders ([`Rules`]), so it always freezes at least the pods that a leader releases.
 //!
 //! The grace period of a fenced pod counts as at least one second, so that its replacement waits. A forced deletion
 //! still removes the pod at once. Deleting the Node, or tainting it as out of service, skips rule 4.
@@ -143,15 +145,17 @@
 //! after a write to it in the new history. That write fails if the new history lacks the pod or has it on another node.
 //! From there, the argument applies unchanged.
 
+mod failover;
 mod frozen;
-mod mobility;
-mod protection;
 mod volumes;
 mod witnesses;
 
+pub use failover::{
+    Failover, FailoverLookup, PROTECTED_CONDITION, REPLACED_CONDITION, RETURNED_REASON, RULES_ANNOTATION, Rules,
+    StorageLookup, WaitReason, chooses_freeze, fences_while_running, is_tied_to_node, release_wait, scratch_volume,
+    storage_wait, unrevocable_volume, workload_wait,
+};
 pub use frozen::{FrozenReport, thaw_request_path};
-pub use mobility::{FailoverLookup, Mobility, Obstacle, fences_while_running, is_tied_to_node};
-pub use protection::{PROTECTED_CONDITION, Protection, StorageLookup, unrevocable_volume};
 pub use volumes::{FENCED_VOLUMES_ANNOTATION, VOLUME_FENCING_ANNOTATION, VolumeFencingReport, fences_volumes};
 pub use witnesses::{
     WITNESSES_ANNOTATION, WITNESSES_IN_USE_ANNOTATION, Witness, WitnessSet, confirms_silence, next_witness_sets,

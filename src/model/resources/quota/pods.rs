@@ -6,6 +6,7 @@ use super::parse_quantity;
 use super::rules::selects;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::ScopedResourceSelectorRequirement as Scope;
+use raftsman_api::fencing::REPLACED_CONDITION;
 use raftsman_api::pod::{self, Resources};
 use raftsman_apimachinery::quantity::Quantity;
 use raftsman_apimachinery::value::{At, ensure, list_mut, set};
@@ -38,10 +39,12 @@ pub(super) fn covers(name: &str) -> bool {
     }
 }
 
-/// A terminal pod uses nothing. Nor does a deleted pod past its grace period whose node has not confirmed the deletion.
+/// A terminal pod uses nothing. Nor does a deleted pod past its grace period whose node has not confirmed the deletion,
+/// or a replaced pod on a lost node, which would otherwise keep its replacement out.
 pub(super) fn usage(pod: &Value, now: Timestamp) -> Resources {
     let mut used = Resources::new();
-    if pod::is_terminal(pod) || expires_at(pod).is_some_and(|at| now > at) {
+    let is_replaced = meta::condition(pod, REPLACED_CONDITION).is_some_and(|found| found.text("status") == "True");
+    if pod::is_terminal(pod) || is_replaced || expires_at(pod).is_some_and(|at| now > at) {
         return used;
     }
 

@@ -52,6 +52,10 @@ fn pod_is_charged_its_requests_until_it_terminates() {
         assert!(!pods.covers(name), "{name}");
     }
 
+    let mut replaced = pod.clone();
+    set(&mut replaced, "status.conditions", json!([{ "type": "raftsman.io/Replaced", "status": "True" }]));
+    assert_eq!(used(&pods, &replaced), "count/pods=1");
+
     // A terminating pod counts until its deletion timestamp plus the grace period.
     set(&mut pod, "metadata.deletionTimestamp", "2026-01-02T03:04:00Z");
     set(&mut pod, "metadata.deletionGracePeriodSeconds", 5);

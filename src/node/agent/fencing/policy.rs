@@ -5,10 +5,11 @@
 //! for its grant. While such a pod exists, the Node therefore must not begin to declare fencing, because the pod may be
 //! running unfenced; and the agent must not stop fencing, because a grant for the pod may be in flight.
 
-use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::api::core::v1::{Node, PersistentVolume, Pod};
 use parking_lot::RwLock;
 use raftsman_api::fencing::{
-    ANNOTATION, FREEZE, FencingPolicy, Mobility, WITNESSES_IN_USE_ANNOTATION, fences_while_running, is_tied_to_node,
+    ANNOTATION, FREEZE, FencingPolicy, RULES_ANNOTATION, Rules, WITNESSES_IN_USE_ANNOTATION, WaitReason,
+    fences_while_running, is_tied_to_node, storage_wait,
 };
 use raftsman_config::{HostConfig, Timing};
 use raftsman_node_objects::cache::ObjectCache;
@@ -69,33 +70,41 @@ impl NodeFencing {
         let policy = self.desired_policy();
         let activates = policy.freeze || self.is_declared(&self.cache.read());
         let freeze = self.active.fetch_or(activates, Ordering::SeqCst) || activates;
-        FencingPolicy { freeze, ..policy }.fences(pod) && self.mobility(pod) != Mobility::Pinned
+        let may_move = self.storage_wait(pod).is_none_or(|reason| reason == WaitReason::UnboundClaim);
+
+        FencingPolicy { freeze, ..policy }.fences(pod) && may_move
     }
 
     /// Whether this pod is fenced from now on if it started unfenced.
     pub fn fences_while_running(&self, pod: &Pod) -> bool {
-        self.fences(pod)
-            && fences_while_running(pod, self.mobility(pod), |claim| {
-                Self::claim_mobility(&self.cache.read(), pod, claim)
-            })
+        if !self.fences(pod) {
+            return false;
+        }
+
+        let cache = self.cache.read();
+        fences_while_running(pod, self.rules(&cache), |claim| bound_volume(&cache, pod, claim))
     }
 
-    /// Whether the pod can move to another node.
-    pub fn mobility(&self, pod: &Pod) -> Mobility {
-        let cache = self.cache.read();
-        Mobility::for_pod(pod, |claim| Self::claim_mobility(&cache, pod, claim))
+    /// Whether a claim of the pod has yet to show if the pod can move.
+    pub fn has_unbound_claim(&self, pod: &Pod) -> bool {
+        self.storage_wait(pod) == Some(WaitReason::UnboundClaim)
     }
 
     /// Whether a replacement of the pod can run only on this node.
     pub fn is_tied_to_node(&self, pod: &Pod) -> bool {
-        is_tied_to_node(pod, |claim| Self::claim_mobility(&self.cache.read(), pod, claim))
+        let cache = self.cache.read();
+        is_tied_to_node(pod, |claim| bound_volume(&cache, pod, claim))
     }
 
-    fn claim_mobility(cache: &ObjectCache, pod: &Pod, claim: &str) -> Option<Mobility> {
-        let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
-        let volume = cache.claim(namespace, claim)?.spec.as_ref()?.volume_name.as_deref()?;
+    fn storage_wait(&self, pod: &Pod) -> Option<WaitReason> {
+        let cache = self.cache.read();
+        storage_wait(pod, self.rules(&cache), |claim| bound_volume(&cache, pod, claim))
+    }
 
-        cache.volume(volume).map(|volume| Mobility::for_volume(volume))
+    /// Until a master says otherwise, the leader may be of 0.2.0, and release more pods.
+    fn rules(&self, cache: &ObjectCache) -> Rules {
+        let annotations = cache.node(&self.node).and_then(|node| node.metadata.annotations.as_ref());
+        if annotations.is_some_and(|all| all.contains_key(RULES_ANNOTATION)) { Rules::Current } else { Rules::Level4 }
     }
 
     /// Sets the id that [`Self::report_witnesses`] reports. True if it has changed.
@@ -127,4 +136,11 @@ impl NodeFencing {
         let freeze = policy.freeze && (declared || all_started);
         (FencingPolicy { freeze, ..policy }, freeze == self.active.load(Ordering::SeqCst))
     }
+}
+
+fn bound_volume(cache: &ObjectCache, pod: &Pod, claim: &str) -> Option<Arc<PersistentVolume>> {
+    let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+    let volume = cache.claim(namespace, claim)?.spec.as_ref()?.volume_name.as_deref()?;
+
+    cache.volume(volume).cloned()
 }

@@ -7,7 +7,7 @@ use crate::plan::{EventMessage, FenceState, PodWorkerState, Retry, VolumeState};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::RwLock;
-use raftsman_api::fencing::{Mobility, has_grant};
+use raftsman_api::fencing::has_grant;
 use raftsman_api::lineage::boot::ran_elsewhere;
 use raftsman_config::HostConfig;
 use raftsman_node_objects::cache::ObjectCache;
@@ -61,7 +61,7 @@ impl Fencing {
         if !fenced {
             return FenceState::default();
         }
-        if observed.is_none() && self.fencing.mobility(&desired.pod) == Mobility::Unknown {
+        if observed.is_none() && self.fencing.has_unbound_claim(&desired.pod) {
             // No grant is requested until the pod's volumes show whether it needs one.
             return FenceState { fenced, ..FenceState::default() };
         }

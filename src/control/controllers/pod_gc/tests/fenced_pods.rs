@@ -172,9 +172,12 @@ fn pod_that_may_be_pinned_to_its_node_is_never_released() {
     let (mut cluster, _, controller) = setup();
     let here = json!({ "key": "kubernetes.io/hostname", "operator": "In", "values": ["n1"] });
     let affinity = json!({ "required": { "nodeSelectorTerms": [{ "matchExpressions": [here] }] } });
-    for (name, volume) in
-        [("local", Some(json!({ "nodeAffinity": affinity }))), ("shared", Some(json!({}))), ("unknown", None)]
-    {
+    for (name, volume) in [
+        ("host-path", Some(json!({ "hostPath": { "path": "/data" } }))),
+        ("local", Some(json!({ "nodeAffinity": affinity }))),
+        ("shared", Some(json!({ "csi": { "driver": "disks", "volumeHandle": "h" } }))),
+        ("unknown", None),
+    ] {
         let mut pod = pod(name, true, true);
         pod["spec"]["volumes"] = json!([{ "name": "v", "persistentVolumeClaim": { "claimName": name } }]);
         cluster.put(pod);
@@ -192,7 +195,7 @@ fn pod_that_may_be_pinned_to_its_node_is_never_released() {
 
     cluster.advance(100);
     cluster.settle(&[&controller]);
-    assert_eq!(cluster.names(&PODS), ["local", "unknown"]);
+    assert_eq!(cluster.names(&PODS), ["host-path", "local", "unknown"]);
 
     let plan = controller.plan(&cluster.view(), &Key::new(&PODS, "x", "unknown"), &cluster.now());
     assert_eq!(plan.requeue_after, Some(UNBOUND_CLAIM_RECHECK_INTERVAL));

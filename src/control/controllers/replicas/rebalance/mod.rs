@@ -3,9 +3,9 @@
 //! Each move creates one additional pod, which the scheduler places like any other. When it is available, a crowded
 //! replacement is evicted. StatefulSets are left alone, because their new pod cannot start first.
 
-mod eligibility;
 mod planner;
 mod record;
+mod rollout;
 mod spread;
 #[cfg(test)]
 mod tests;

@@ -1,11 +1,13 @@
 //! Plans the next step of rebalancing one workload.
 
 use super::record::{Record, Surge};
-use super::{Location, Owner, Spread, eligibility};
+use super::{Location, Owner, Spread, rollout};
 use crate::NodeSummary;
+use crate::fencing::PodStorage;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use raftsman_api::disruption::{EvictionDecision, check_eviction};
+use raftsman_api::fencing::{Rules, StorageLookup as _, scratch_volume, storage_wait, workload_wait};
 use raftsman_reconciler::objects::{self, BUDGETS, NODES, PODS};
 use raftsman_reconciler::placement::PlacementCheck;
 use raftsman_reconciler::{Action, Now, Plan, PodSummary, ownership, pods};
@@ -51,7 +53,7 @@ impl<'a> Planner<'a> {
                 continue;
             }
 
-            if pod.meta.deleting {
+            if pod.meta.deleting || PodSummary::of(pod).is_replaced() {
                 terminating.push(pod);
             } else if record.surge.as_ref().is_some_and(|surge| surge.pod == pod.key.name()) {
                 surge_pod = Some(pod);
@@ -78,7 +80,7 @@ impl<'a> Planner<'a> {
     pub fn advance(&mut self) {
         self.record_failovers();
 
-        if self.record.is_empty() || !eligibility::allows_surge(self.view, self.owner) {
+        if self.record.is_empty() || !rollout::allows_surge(self.view, self.owner) {
             self.record = Record::default();
         } else if let Some(surge) = self.record.surge.clone() {
             self.finish_move(&surge);
@@ -113,7 +115,7 @@ impl<'a> Planner<'a> {
         self.replicas.len() == self.desired_replicas()
             && self.replicas.iter().all(|pod| self.is_available(pod))
             && self.terminating.iter().all(|pod| is_on_lost_node(self.view, pod))
-            && !eligibility::is_rolling_out(self.view, self.owner)
+            && !rollout::is_rolling_out(self.view, self.owner)
     }
 
     fn start_move(&mut self) {
@@ -151,7 +153,7 @@ impl<'a> Planner<'a> {
             return self.abandon(surge, "the new pod was rejected, has failed or was deleted");
         };
 
-        if self.replicas.len() != self.desired_replicas() || eligibility::is_rolling_out(self.view, self.owner) {
+        if self.replicas.len() != self.desired_replicas() || rollout::is_rolling_out(self.view, self.owner) {
             // The move is done, or yields to a change of the workload. The new pod is now a regular replica.
             self.record.surge = None;
             return;
@@ -227,7 +229,7 @@ impl<'a> Planner<'a> {
             replacements.filter_map(|pod| Some((spread.gain(location_of(pod)?, target)?, pod))).collect();
         moves.sort_by_key(|(gain, pod)| (Reverse(*gain), PodSummary::of(pod).deletion_cost));
 
-        moves.into_iter().map(|(_, pod)| pod).find(|pod| eligibility::is_movable(self.view, pod))
+        moves.into_iter().map(|(_, pod)| pod).find(|pod| can_surge_and_evict(self.view, pod))
     }
 
     fn desired_replicas(&self) -> usize {
@@ -241,6 +243,26 @@ impl<'a> Planner<'a> {
     fn is_available(&self, pod: &Object) -> bool {
         PodSummary::of(pod).available(self.min_ready(), self.now.time) == Ok(true)
     }
+}
+
+/// Whether the failover rule would give the pod up, nothing is lost with it, and a copy can use its claims meanwhile.
+fn can_surge_and_evict(view: &View, object: &Object) -> bool {
+    let Some(pod) = objects::decode::<Pod>(object) else { return false };
+    let storage = PodStorage { pod: &pod, view };
+
+    // The pod's fencing annotation accepts a loss when its node fails, not for a better spread.
+    let unannotated = Pod { spec: pod.spec.clone(), ..Pod::default() };
+    let wait = storage_wait(&unannotated, Rules::Current, |claim| storage.bound_volume(claim))
+        .or_else(|| workload_wait(&pod, Rules::Current));
+
+    let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+    let are_claims_shared = volumes.filter_map(|volume| volume.persistent_volume_claim.as_ref()).all(|claim| {
+        let volume = storage.bound_volume(&claim.claim_name);
+        let modes = volume.as_ref().and_then(|volume| volume.spec.as_ref()?.access_modes.as_ref());
+        modes.is_some_and(|modes| modes.iter().any(|mode| mode.ends_with("Many")))
+    });
+
+    wait.is_none() && scratch_volume(&pod).is_none() && are_claims_shared
 }
 
 /// The lost node that the pod was evicted from, and the Unix time of the eviction.

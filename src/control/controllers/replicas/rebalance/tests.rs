@@ -128,11 +128,24 @@ fn nothing_moves_with_a_local_volume_or_when_disabled() {
     for (volumes, is_enabled) in [
         (json!([{"name": "v", "hostPath": {"path": "/data"}}]), true),
         (json!([{"name": "v", "emptyDir": {}}]), true),
+        (json!([{"name": "v", "emptyDir": {"medium": "Memory"}}]), true),
+        (json!([{"name": "v", "flexVolume": {"driver": "d"}}]), true),
         (json!([]), false),
     ] {
         let mut scenario = Scenario { is_enabled, ..Scenario::after_failover(volumes) };
         assert_eq!(scenario.nodes_after(100), ["n1", "n1"]);
     }
+}
+
+#[test]
+fn a_pod_that_is_not_safe_to_evict_stays() {
+    let mut scenario = Scenario::after_failover(json!([]));
+    for pod in scenario.cluster.view().list(&PODS, None) {
+        let annotations = json!({"cluster-autoscaler.kubernetes.io/safe-to-evict": "false"});
+        scenario.cluster.edit(&pod.key, |pod| pod["metadata"]["annotations"] = annotations);
+    }
+
+    assert_eq!(scenario.nodes_after(100), ["n1", "n1"]);
 }
 
 #[test]

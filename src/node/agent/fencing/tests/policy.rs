@@ -132,7 +132,8 @@ fn local_volume_pod_is_not_fenced() {
     let pod: Pod = serde_json::from_value(pod).unwrap();
     let volume = |key: &str| {
         let term = json!({ "matchExpressions": [{ "key": key, "operator": "In", "values": ["n1"] }] });
-        json!({ "spec": { "nodeAffinity": { "required": { "nodeSelectorTerms": [term] } } } })
+        let csi = json!({ "driver": "disks", "volumeHandle": "h" });
+        json!({ "spec": { "csi": csi, "nodeAffinity": { "required": { "nodeSelectorTerms": [term] } } } })
     };
 
     put("persistentvolumeclaims", "x", "c", json!({ "spec": { "volumeName": "v" } }));
@@ -141,4 +142,11 @@ fn local_volume_pod_is_not_fenced() {
 
     put("persistentvolumes", "", "v", volume("topology.kubernetes.io/zone"));
     assert!(fixture.fencing.fences(&pod));
+
+    put("persistentvolumes", "", "v", volume("topology.example.com/node"));
+    assert!(fixture.fencing.fences(&pod), "a leader of 0.2.0 would release it");
+
+    let annotations = json!({ "raftsman.io/failover-level": "5" });
+    put("nodes", "", "n1", json!({ "metadata": { "name": "n1", "annotations": annotations } }));
+    assert!(!fixture.fencing.fences(&pod));
 }

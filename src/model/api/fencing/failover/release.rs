@@ -3,13 +3,13 @@
 //! Freezing stops a pod's processes, but not the writes that its node's kernel has queued for network storage. They
 //! arrive when the network heals, after the replacement's, unless a detach has revoked the node's access.
 
-use super::{ANNOTATION, FREEZE, FencingPolicy, Mobility, has_grant};
+use super::{Rules, WaitReason, chooses_freeze, has_started, storage_wait};
+use crate::fencing::{FencingPolicy, has_grant};
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeSpec, Pod, PodSpec, Volume};
 use raftsman_config::FencingMode;
-use std::fmt;
 use std::sync::Arc;
 
-/// The pod condition that shows its [`Protection`].
+/// The pod condition that says whether a pod with an identity fails over, or why not.
 pub const PROTECTED_CONDITION: &str = "raftsman.io/Protected";
 
 /// What a leader can look up about one pod's storage.
@@ -20,75 +20,32 @@ pub trait StorageLookup {
     fn driver_attaches(&self, driver: &str) -> bool;
 }
 
-/// Whether a pod is released when its node is lost, or why not.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Protection {
-    Protected,
-    LocalVolume,
-    UnboundClaim,
-    FencingDisabled,
-    /// The pod started unfenced and has no grant yet.
-    StartedUnfenced,
-    /// With the volume's name in the pod.
-    UnrevocableVolume(String),
-}
-
-impl Protection {
-    /// `policy` is what the pod's Node declares, and `mode` is the leader's `timing.fencing`.
-    pub fn for_pod(pod: &Pod, policy: FencingPolicy, mode: FencingMode, storage: &impl StorageLookup) -> Self {
-        match Mobility::for_pod(pod, |claim| storage.bound_volume(claim).map(|volume| Mobility::for_volume(&volume))) {
-            Mobility::Pinned => return Self::LocalVolume,
-            Mobility::Unknown => return Self::UnboundClaim,
-            Mobility::Movable => {}
-        }
-
-        if let Some(volume) = unrevocable_volume(pod, mode, storage) {
-            return Self::UnrevocableVolume(volume.to_owned());
-        }
-
-        if !policy.fences(pod) {
-            return Self::FencingDisabled;
-        }
-
-        if has_started(pod) && !has_grant(pod) { Self::StartedUnfenced } else { Self::Protected }
+/// Why the pod is not released when its node is lost, if so. `policy` is what the pod's Node declares, and `mode` is the
+/// leader's `timing.fencing`.
+pub fn release_wait(
+    pod: &Pod,
+    policy: FencingPolicy,
+    mode: FencingMode,
+    rules: Rules,
+    storage: &impl StorageLookup,
+) -> Option<WaitReason> {
+    if let Some(reason) = storage_wait(pod, rules, |claim| storage.bound_volume(claim)) {
+        return Some(reason);
+    }
+    if let Some(volume) = unrevocable_volume(pod, mode, storage) {
+        return Some(WaitReason::UnrevocableVolume(volume.to_owned()));
+    }
+    if !policy.fences(pod) {
+        return Some(WaitReason::FencingDisabled);
     }
 
-    /// The reason of the condition.
-    pub fn reason(&self) -> &'static str {
-        match self {
-            Self::Protected => "Fenced",
-            Self::LocalVolume => "LocalVolume",
-            Self::UnboundClaim => "UnboundClaim",
-            Self::FencingDisabled => "FencingDisabled",
-            Self::StartedUnfenced => "StartedUnfenced",
-            Self::UnrevocableVolume(_) => "UnrevocableVolume",
-        }
-    }
-}
-
-impl fmt::Display for Protection {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Protected => f.write_str("the pod is frozen if its node is lost, so that it can be replaced"),
-            Self::LocalVolume => f.write_str("a volume of the pod exists only on its node"),
-            Self::UnboundClaim => f.write_str("a claim of the pod has no volume"),
-            Self::FencingDisabled => {
-                write!(f, "fencing is off, by {ANNOTATION}, by timing.fencing, or because there is only one master")
-            }
-            Self::StartedUnfenced => f.write_str("the pod started without fencing; if this lasts, recreate the pod"),
-            Self::UnrevocableVolume(volume) => write!(
-                f,
-                "a lost node's queued writes to volume {volume:?} cannot be revoked; to accept that, annotate the pod's template with {ANNOTATION}={FREEZE}"
-            ),
-        }
-    }
+    (has_started(pod) && !has_grant(pod)).then_some(WaitReason::StartedUnfenced)
 }
 
 /// The first volume that the pod's node could still write after a replacement has mounted it. `None` also if the user has
 /// chosen `freeze`, for the pod or for the cluster.
 pub fn unrevocable_volume<'a>(pod: &'a Pod, mode: FencingMode, storage: &impl StorageLookup) -> Option<&'a str> {
-    let annotation = pod.metadata.annotations.as_ref().and_then(|all| all.get(ANNOTATION));
-    let is_accepted = mode == FencingMode::Freeze || annotation.is_some_and(|value| value == FREEZE);
+    let is_accepted = mode == FencingMode::Freeze || chooses_freeze(pod);
     let may_have_written = has_started(pod) || has_grant(pod);
     if is_accepted || !may_have_written {
         return None;
@@ -98,10 +55,6 @@ pub fn unrevocable_volume<'a>(pod: &'a Pod, mode: FencingMode, storage: &impl St
     let mut writable = spec.volumes.iter().flatten().filter(|volume| !is_mounted_read_only(spec, &volume.name));
 
     writable.find(|volume| is_unrevocable(volume, storage)).map(|volume| volume.name.as_str())
-}
-
-fn has_started(pod: &Pod) -> bool {
-    pod.status.as_ref().is_some_and(|status| status.start_time.is_some())
 }
 
 /// False for a volume without mounts, which may be a raw block device.

@@ -1,12 +1,9 @@
-//! Which workloads and pods rebalancing may touch.
+//! What a workload's Deployment allows rebalancing to do.
 
 use super::Owner;
 use crate::deployment::revisions::revision;
-use crate::fencing::bound_volume;
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
-use k8s_openapi::api::core::v1::{Pod, Volume};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-use raftsman_api::fencing::Mobility;
 use raftsman_reconciler::objects::{self, DEPLOYMENTS, PODS, REPLICA_SETS};
 use raftsman_reconciler::{PodSummary, ownership};
 use raftsman_state::{Object, View};
@@ -44,27 +41,4 @@ pub(super) fn is_rolling_out(view: &View, owner: &Owner) -> bool {
     siblings
         .filter(|sibling| sibling.key != owner.subject.object.key)
         .any(|sibling| has_pods(sibling) || revision_of(sibling) > revision_of(&owner.subject.object))
-}
-
-/// Whether the pod keeps no data on its node, and a copy can use its volumes at the same time.
-pub(super) fn is_movable(view: &View, object: &Object) -> bool {
-    objects::decode::<Pod>(object).is_some_and(|pod| {
-        let mut volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
-        volumes.all(|volume| is_volume_movable(view, object.key.namespace(), volume))
-    })
-}
-
-fn is_volume_movable(view: &View, namespace: &str, volume: &Volume) -> bool {
-    let Some(claim) = &volume.persistent_volume_claim else {
-        let is_on_disk = volume.empty_dir.as_ref().is_some_and(|dir| dir.medium.as_deref().is_none_or(str::is_empty));
-        return !is_on_disk && volume.host_path.is_none() && volume.ephemeral.is_none();
-    };
-
-    let Some(bound) = bound_volume(namespace, &claim.claim_name, view) else { return false };
-    let is_shared = bound.spec.as_ref().is_some_and(|spec| {
-        let is_local = spec.host_path.is_some() || spec.local.is_some();
-        !is_local && spec.access_modes.iter().flatten().any(|mode| mode.ends_with("Many"))
-    });
-
-    is_shared && Mobility::for_volume(&bound) == Mobility::Movable
 }

@@ -1,18 +1,32 @@
+mod outage;
+
+use super::period::OTHER_NODE_RECHECK_INTERVAL;
 use super::*;
+use crate::fencing;
+use crate::fixtures::lost_machines;
+use raftsman_api::fencing::ANNOTATION;
 use raftsman_apimachinery::value::set;
 use raftsman_reconciler::placement::FixedPlacement;
 use raftsman_reconciler::testing::Cluster;
 use serde_json::Value;
+use std::time::Duration;
 
 const NOT_READY: &str = "node.kubernetes.io/not-ready";
 const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
+
+#[derive(Debug, Clone, Copy)]
+enum Claim {
+    Pinned,
+    Movable,
+    Unbound,
+}
 
 fn new_controller() -> TaintEviction {
     with_default_toleration(0)
 }
 
 fn with_default_toleration(seconds: i64) -> TaintEviction {
-    TaintEviction::new(seconds, FencingMode::Auto, Arc::new(FixedPlacement { fits: true }))
+    TaintEviction::new(seconds, FencingMode::Auto, lost_machines(), Arc::new(FixedPlacement { fits: true }))
 }
 
 fn cluster(tolerations: Value, has_time_added: bool) -> (Cluster, Key) {
@@ -104,7 +118,7 @@ fn controlled_by(api_version: &str, kind: &str, name: &str) -> Value {
 }
 
 /// A ReplicaSet's pod with a claim, on a node with these taints, which have no `timeAdded` yet. Node `n2` is ready.
-fn cluster_with_claim(taints: &[&str], toleration: Value, mobility: Mobility) -> (Cluster, Key) {
+fn cluster_with_claim(taints: &[&str], toleration: Value, claim: Claim) -> (Cluster, Key) {
     let (mut cluster, pod) = cluster(json!([toleration]), false);
     let taints: Vec<Value> = taints.iter().map(|key| json!({"key": key, "effect": "NoExecute"})).collect();
     cluster.put(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}, "spec": {"taints": taints}}));
@@ -122,15 +136,15 @@ fn cluster_with_claim(taints: &[&str], toleration: Value, mobility: Mobility) ->
         "spec": {"volumeName": "v"},
     }));
 
-    let hosts = match mobility {
-        Mobility::Pinned => json!(["n1"]),
-        Mobility::Movable => json!(["n1", "n2"]),
-        Mobility::Unknown => return (cluster, pod),
+    let hosts = match claim {
+        Claim::Pinned => json!(["n1"]),
+        Claim::Movable => json!(["n1", "n2"]),
+        Claim::Unbound => return (cluster, pod),
     };
     let term = json!({"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": hosts}]});
     cluster.put(json!({
         "apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "v"},
-        "spec": {"nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}},
+        "spec": {"csi": {"driver": "d", "volumeHandle": "h"}, "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}},
     }));
     (cluster, pod)
 }
@@ -142,31 +156,25 @@ fn is_evicted(cluster: &mut Cluster, controller: &TaintEviction, pod: &Key) -> b
 
 #[test]
 fn only_the_default_toleration_of_a_pinned_pod_is_extended() {
-    let cases: [(i64, &str, Value, Mobility, u64); 12] = [
-        (0, UNREACHABLE, toleration(UNREACHABLE, 0), Mobility::Pinned, 300),
-        (0, NOT_READY, toleration(NOT_READY, 0), Mobility::Pinned, 300),
-        (60, UNREACHABLE, toleration(UNREACHABLE, 60), Mobility::Pinned, 300),
-        (600, UNREACHABLE, toleration(UNREACHABLE, 600), Mobility::Pinned, 600),
-        (0, UNREACHABLE, toleration(UNREACHABLE, 0), Mobility::Movable, 0),
-        (0, UNREACHABLE, toleration(UNREACHABLE, 0), Mobility::Unknown, 0),
-        (0, UNREACHABLE, toleration(UNREACHABLE, 12), Mobility::Pinned, 12),
-        (60, UNREACHABLE, toleration(UNREACHABLE, 0), Mobility::Pinned, 0),
-        (0, UNREACHABLE, toleration("", 0), Mobility::Pinned, 0),
-        (
-            0,
-            UNREACHABLE,
-            json!({"key": UNREACHABLE, "effect": NO_EXECUTE, "tolerationSeconds": 0}),
-            Mobility::Pinned,
-            0,
-        ),
-        (0, UNREACHABLE, toleration(NOT_READY, 0), Mobility::Pinned, 0),
-        (0, "k", toleration("k", 0), Mobility::Pinned, 0),
+    let cases: [(i64, &str, Value, Claim, u64); 12] = [
+        (0, UNREACHABLE, toleration(UNREACHABLE, 0), Claim::Pinned, 300),
+        (0, NOT_READY, toleration(NOT_READY, 0), Claim::Pinned, 300),
+        (60, UNREACHABLE, toleration(UNREACHABLE, 60), Claim::Pinned, 300),
+        (600, UNREACHABLE, toleration(UNREACHABLE, 600), Claim::Pinned, 600),
+        (0, UNREACHABLE, toleration(UNREACHABLE, 0), Claim::Movable, 0),
+        (0, UNREACHABLE, toleration(UNREACHABLE, 0), Claim::Unbound, 0),
+        (0, UNREACHABLE, toleration(UNREACHABLE, 12), Claim::Pinned, 12),
+        (60, UNREACHABLE, toleration(UNREACHABLE, 0), Claim::Pinned, 300),
+        (0, UNREACHABLE, toleration("", 0), Claim::Pinned, 0),
+        (0, UNREACHABLE, json!({"key": UNREACHABLE, "effect": NO_EXECUTE, "tolerationSeconds": 0}), Claim::Pinned, 0),
+        (0, UNREACHABLE, toleration(NOT_READY, 0), Claim::Pinned, 0),
+        (0, "k", toleration("k", 0), Claim::Pinned, 0),
     ];
 
-    for (default_toleration_seconds, taint, toleration, mobility, after) in cases {
-        let case = format!("default {default_toleration_seconds}, {taint}, {toleration}, {mobility:?}");
+    for (default_toleration_seconds, taint, toleration, claim, after) in cases {
+        let case = format!("default {default_toleration_seconds}, {taint}, {toleration}, {claim:?}");
         let controller = with_default_toleration(default_toleration_seconds);
-        let (mut cluster, pod) = cluster_with_claim(&[taint], toleration, mobility);
+        let (mut cluster, pod) = cluster_with_claim(&[taint], toleration, claim);
 
         if after > 0 {
             assert!(!is_evicted(&mut cluster, &controller, &pod), "{case}");
@@ -182,7 +190,7 @@ fn only_the_default_toleration_of_a_pinned_pod_is_extended() {
 #[test]
 fn time_without_a_leader_does_not_count_whatever_the_clock_says() {
     for hours in [1, -1] {
-        let (mut cluster, pod) = cluster_with_claim(&[UNREACHABLE], toleration(UNREACHABLE, 40), Mobility::Movable);
+        let (mut cluster, pod) = cluster_with_claim(&[UNREACHABLE], toleration(UNREACHABLE, 40), Claim::Movable);
         assert!(!is_evicted(&mut cluster, &new_controller(), &pod));
 
         cluster.time += jiff::SignedDuration::from_hours(hours);
@@ -199,7 +207,7 @@ fn time_without_a_leader_does_not_count_whatever_the_clock_says() {
 
 #[test]
 fn watched_time_adds_up_across_leaders_with_different_clocks() {
-    let (mut cluster, pod) = cluster_with_claim(&[UNREACHABLE], toleration(UNREACHABLE, 21), Mobility::Movable);
+    let (mut cluster, pod) = cluster_with_claim(&[UNREACHABLE], toleration(UNREACHABLE, 21), Claim::Movable);
 
     for clock_step in [0, 3600, -7200, -30, 600] {
         cluster.time += jiff::SignedDuration::from_secs(clock_step);
@@ -261,7 +269,7 @@ fn watched_time_does_not_carry_over_to_a_new_taint() {
 #[test]
 fn the_out_of_service_taint_evicts_a_pinned_pod_at_once() {
     let taints = [UNREACHABLE, fencing::OUT_OF_SERVICE];
-    let (mut cluster, pod) = cluster_with_claim(&taints, toleration(UNREACHABLE, 0), Mobility::Pinned);
+    let (mut cluster, pod) = cluster_with_claim(&taints, toleration(UNREACHABLE, 0), Claim::Pinned);
     assert!(is_evicted(&mut cluster, &new_controller(), &pod));
 }
 
@@ -283,7 +291,8 @@ fn only_pods_that_would_run_elsewhere_are_evicted_at_once() {
         (0, vec![owner("batch/v1", "Job", "work"), ("status.startTime", json!("2026-01-02T03:04:05Z"))], 300),
         (0, vec![owner("apps/v1", "ReplicaSet", "pinned")], 300),
         (0, vec![owner("apps/v1", "StatefulSet", "unfenced")], 300),
-        (0, vec![owner("example.com/v1", "Engine", "engine")], 0),
+        (0, vec![owner("example.com/v1", "Engine", "engine")], 300),
+        (0, vec![("spec.schedulerName", json!("batch"))], 300),
         (0, vec![owner("example.com/v1", "Engine", "engine"), ("metadata.managedFields", named)], 300),
         (0, vec![("spec.nodeSelector", json!({"disk": "ssd"}))], 300),
         (0, vec![("spec.affinity", json!({"nodeAffinity": affinity}))], 300),
@@ -292,7 +301,7 @@ fn only_pods_that_would_run_elsewhere_are_evicted_at_once() {
     for (default_toleration_seconds, fields, after) in cases {
         let controller = with_default_toleration(default_toleration_seconds);
         let default = toleration(UNREACHABLE, default_toleration_seconds);
-        let (mut cluster, pod) = cluster_with_claim(&[UNREACHABLE], default, Mobility::Movable);
+        let (mut cluster, pod) = cluster_with_claim(&[UNREACHABLE], default, Claim::Movable);
 
         cluster.put(json!({
             "apiVersion": "apps/v1", "kind": "ReplicaSet", "metadata": {"name": "pinned", "namespace": "x"},
@@ -317,7 +326,7 @@ fn only_pods_that_would_run_elsewhere_are_evicted_at_once() {
 #[test]
 fn a_waiting_pod_is_evicted_once_another_node_accepts_it() {
     let controller = new_controller();
-    let (mut cluster, pod) = cluster_with_claim(&[UNREACHABLE], toleration(UNREACHABLE, 0), Mobility::Movable);
+    let (mut cluster, pod) = cluster_with_claim(&[UNREACHABLE], toleration(UNREACHABLE, 0), Claim::Movable);
     let other = Key::new(&NODES, "", "n2");
 
     cluster.edit(&other, |node| node["spec"]["taints"] = json!([{"key": "k", "effect": "NoSchedule"}]));
@@ -330,11 +339,14 @@ fn a_waiting_pod_is_evicted_once_another_node_accepts_it() {
 
 #[test]
 fn a_pod_without_room_elsewhere_waits_and_an_event_says_why() {
-    let controller = TaintEviction::new(0, FencingMode::Auto, Arc::new(FixedPlacement { fits: false }));
-    let (mut cluster, pod) = cluster_with_claim(&[UNREACHABLE], toleration(UNREACHABLE, 0), Mobility::Movable);
+    let controller =
+        TaintEviction::new(0, FencingMode::Auto, lost_machines(), Arc::new(FixedPlacement { fits: false }));
+    let (mut cluster, pod) = cluster_with_claim(&[UNREACHABLE], toleration(UNREACHABLE, 0), Claim::Movable);
 
     assert!(!is_evicted(&mut cluster, &controller, &pod));
-    assert!(cluster.step(&controller, &pod).to_string().contains("has room for it"));
+    let events = cluster.view();
+    let event = events.list(&objects::EVENTS, None).next().unwrap();
+    assert!(cluster.json(&event.key).to_string().contains("has room for it"));
 
     cluster.advance(300);
     assert!(is_evicted(&mut cluster, &controller, &pod));
