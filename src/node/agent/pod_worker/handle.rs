@@ -1,10 +1,11 @@
 //! What all components of a pod worker share: the pod's identity, its Events, and the worker's queue.
 
+use super::termination_record::TerminationRecord;
 use super::{DesiredPod, WorkerEvent};
 use crate::plan::{EventMessage, PodEvent, PodWorkerState, Termination};
 use crate::stream::Outbox;
 use k8s_openapi::api::core::v1::{ObjectReference, Pod};
-use raftsman_node_objects::pod::{ContainerKind, Containers};
+use raftsman_node_objects::pod::{ContainerKind, Containers, is_static, is_terminal};
 use raftsman_proto::v1::EventReport;
 use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
@@ -16,6 +17,7 @@ pub struct PodHandle {
     pub waker: mpsc::Sender<WorkerEvent>,
     /// Reports to send to the masters.
     pub outbox: Arc<Outbox>,
+    pub termination_record: TerminationRecord,
 }
 
 impl PodHandle {
@@ -43,16 +45,34 @@ impl PodHandle {
 
     /// Terminates the pod on the node's initiative.
     pub fn terminate(&self, state: &mut PodWorkerState, termination: Termination) {
-        if state.terminal.is_some() {
+        // A pod that has finished keeps its result, even if no master has stored it yet.
+        if state.terminal.is_some() || state.status.as_ref().is_some_and(is_terminal) {
             return;
         }
 
         let pod = self.current_pod();
         self.emit_event(&pod, None, EventMessage::terminated(termination.reason, termination.message.clone()));
 
-        state.terminal = termination.is_final.then(|| (termination.reason.to_owned(), termination.message.clone()));
-        state.termination = Some(termination);
+        // A pod that always restarts has no result to misreport, and is better off running again.
+        let policy = pod.spec.as_ref().and_then(|spec| spec.restart_policy.as_deref());
+        if termination.is_final && matches!(policy, Some("Never" | "OnFailure")) && !is_static(&pod) {
+            self.termination_record.save(&termination);
+        }
+
+        apply_termination(state, termination);
     }
+
+    /// Continues a termination that an earlier agent process began.
+    pub fn resume_termination(&self, state: &mut PodWorkerState) {
+        if let Some(termination) = self.termination_record.load() {
+            apply_termination(state, termination);
+        }
+    }
+}
+
+fn apply_termination(state: &mut PodWorkerState, termination: Termination) {
+    state.terminal = termination.is_final.then(|| (termination.reason.to_owned(), termination.message.clone()));
+    state.termination = Some(termination);
 }
 
 fn queue_event(outbox: &Outbox, pod: &Pod, event: PodEvent) {

@@ -15,6 +15,7 @@ mod probes;
 mod report;
 mod sandbox;
 mod status_sender;
+mod termination_record;
 mod volumes;
 mod worker;
 

@@ -11,6 +11,7 @@ use super::observer::Observer;
 use super::probes::Probes;
 use super::report::StatusReporter;
 use super::sandbox::{Sandbox, SandboxResources};
+use super::termination_record::TerminationRecord;
 use super::volumes::Volumes;
 use super::{DesiredPod, WorkerContext, WorkerEvent};
 use crate::plan::{
@@ -103,7 +104,9 @@ impl Worker {
         rejected: Option<Rejection>,
     ) -> Self {
         let (waker, events) = mpsc::channel(EVENT_CHANNEL_CAPACITY);
-        let handle = Arc::new(PodHandle { uid, desired: desired.clone(), waker, outbox: Arc::clone(&context.outbox) });
+        let termination_record = TerminationRecord::new(&context.config.data_dir, &uid);
+        let outbox = Arc::clone(&context.outbox);
+        let handle = Arc::new(PodHandle { uid, desired: desired.clone(), waker, outbox, termination_record });
         let pod_metrics = context.pod_inventory.register();
 
         Self {
@@ -139,6 +142,7 @@ impl Worker {
     /// Runs until the pod is fully removed.
     pub async fn run(mut self) {
         let mut backoff = Backoff::default();
+        self.handle.resume_termination(&mut self.state);
 
         while let Err(panic) = try_catch_async(self.sync_loop()).await {
             let pod = self.handle.current_pod();
@@ -324,6 +328,7 @@ impl Worker {
                 if !step.desired.orphan {
                     self.status.report_removed(pod);
                 }
+                self.handle.termination_record.remove();
                 state.removal_reported = true;
             }
             PodAction::EmitEvent { event, key } => {

@@ -94,6 +94,37 @@ async fn by_default_all_pods_stop_and_those_that_always_restart_run_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_job_fails_even_if_no_master_stored_that_before_the_boot() {
+    let mut bench = Fixture::new();
+    bench.is_shutting_down = || true;
+    let master = bench.start_master().await;
+    put_nodes(&master);
+    let agent = bench.start_agent(&[&master]);
+
+    let mut job = pod("job", json!({}));
+    job["spec"]["restartPolicy"] = json!("Never");
+    master.put("pods", "default", "job", job.clone());
+    job["status"] = bench.wait_for_phase("job", "Running").await;
+
+    agent.stop().await;
+    while bench.received.try_recv().is_ok() {}
+    master.put("pods", "default", "job", job);
+
+    bench.is_shutting_down = || false;
+    let agent = bench.start_agent(&[&master]);
+    let status = bench.wait_for(|received| match received {
+        Received::Pod(uid, status) if uid == "job" && status["phase"] != "Running" => Some(status.clone()),
+        _ => None,
+    });
+
+    let status = status.await;
+    assert_eq!((&status["phase"], &status["reason"]), (&json!("Failed"), &json!("Terminated")));
+    assert_eq!(condition(&status, "DisruptionTarget").unwrap()["reason"], "TerminationByKubelet");
+
+    agent.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_removal_of_a_deleted_pod_is_reported_before_the_agent_exits() {
     let mut bench = Fixture::new();
     bench.is_shutting_down = || true;
