@@ -7,7 +7,6 @@ use crate::blocking::block_on;
 use crate::content::clean_path;
 use crate::{Content, InvalidVolume, Volume, VolumeContext, VolumeError};
 use k8s_openapi::api::core::v1::{GitRepoVolumeSource, Pod};
-use raftsman_api::isolation::Isolation;
 use raftsman_node_objects::cache::ObjectCache;
 use raftsman_runtime::{EXIT_NOT_FOUND, confined_command};
 use std::fs;
@@ -141,10 +140,7 @@ impl GitRepo {
 
 /// Refuses a clone for a pod with an egress policy, which cannot apply to the node's address.
 pub(crate) fn check_egress(pod: &Pod, cache: &ObjectCache) -> Result<(), VolumeError> {
-    let labels = pod.metadata.labels.as_ref();
-    let policies = cache.network_policies().policies(pod.metadata.namespace.as_deref().unwrap_or_default());
-
-    if Isolation::from_policies(|key| labels?.get(key).map(String::as_str), &[], policies).egress.is_some() {
+    if cache.restrictions(pod).egress.is_some() {
         return Err(InvalidVolume::GitBypassesPolicy.into());
     }
 

@@ -1,7 +1,7 @@
 //! On-disk cache of the desired state, so that the agent can start without masters. Secrets are readable only by root.
 //!
-//! Each object is one file, replaced atomically by a single writer thread. A lost file is harmless: the next full sync
-//! restores it.
+//! Each object is one file, replaced atomically by a single writer thread. The next full sync restores a lost file.
+//! Until then, the records of [`super::restrictions`] keep a lost policy from opening a pod.
 
 use crate::error::AgentError;
 use bytes::Bytes;
@@ -31,11 +31,14 @@ pub struct Position {
     pub kept: BTreeSet<Name>,
     /// UIDs of volumes whose delete order came back with rolled-back masters, and may have been withdrawn since.
     pub void_orders: BTreeSet<String>,
+    /// The cache has a record of each pod's restrictions. Release 0.2.0 keeps none, and drops this field.
+    pub records_restrictions: bool,
 }
 
 enum Command {
     Put(PathBuf, Bytes),
     Remove(PathBuf),
+    PutDurably(PathBuf, Bytes),
     Flush(oneshot::Sender<()>),
 }
 
@@ -72,6 +75,16 @@ fn write_entry(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
     }
 }
 
+/// After a failure there is no file, because an outdated one would be trusted.
+fn write_durably(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
+    let temporary = path.with_file_name(".tmp~");
+
+    path.parent()
+        .map_or(Ok(()), create_private_dir)
+        .and_then(|()| atomic_file::write_via(path, &temporary, bytes, PRIVATE_MODE, Durability::Durable))
+        .inspect_err(|_| drop(fs::remove_file(path)))
+}
+
 fn run_writer(commands: &mpsc::Receiver<Command>) {
     for command in commands {
         if let Some(Err((path, error))) = catch("node", "writing the desired state cache", || execute(command)) {
@@ -87,6 +100,7 @@ fn execute(command: Command) -> Result<(), (PathBuf, std::io::Error)> {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err((path, error)),
             _ => Ok(()),
         },
+        Command::PutDurably(path, bytes) => write_durably(&path, &bytes).map_err(|error| (path, error)),
         Command::Flush(done) => {
             let _ = done.send(());
             Ok(())
@@ -125,6 +139,11 @@ impl Cache {
 
     pub fn remove(&self, resource: &str, name: &Name) {
         self.send(Command::Remove(self.path(resource, name)));
+    }
+
+    /// Like [`Self::put`], for a file that a power loss must not turn back into its previous version.
+    pub fn put_durably(&self, resource: &str, name: &Name, json: Bytes) {
+        self.send(Command::PutDurably(self.path(resource, name), json));
     }
 
     pub fn save_position(&self, position: &Position) {

@@ -1,6 +1,7 @@
 //! Applies the masters' messages: updates the object cache, persists it, and notifies the agent's main loop.
 
 use super::cache::{Cache, Position};
+use super::restrictions;
 use crate::plan::Termination;
 use k8s_openapi::api::core::v1::{PersistentVolume, Pod};
 use parking_lot::RwLock;
@@ -83,7 +84,8 @@ pub struct DesiredState {
 impl DesiredState {
     /// Restores the state from the on-disk cache.
     pub fn new(cache: Cache, objects: Arc<RwLock<ObjectCache>>, events: mpsc::UnboundedSender<SyncEvent>) -> Self {
-        let (position, cached) = cache.load();
+        let (mut position, mut cached) = cache.load();
+        let records = restrictions::take_records(&mut cached);
         let mut known = BTreeSet::new();
         for object in cached {
             match objects.write().put(&object.resource, &object.name, &object.json) {
@@ -95,6 +97,8 @@ impl DesiredState {
                 }
             }
         }
+
+        restrictions::restore(&cache, &objects, &mut position, records);
 
         let saved_revision = position.revision;
         let voters = watch::Sender::new(position.voters);
@@ -156,6 +160,7 @@ impl DesiredState {
         let previous_revision = self.position.revision;
         self.sync = Some(FullSync { epoch, previous_revision, seen: BTreeSet::new(), gone: Vec::new() });
         self.mark_stale();
+        self.objects.write().distrust_policies();
         self.set_masters(&welcome.masters, welcome.voters);
         self.cache.save_position(&self.position);
     }
@@ -182,10 +187,22 @@ impl DesiredState {
 
     /// Handles the end of a stream, abandoning an incomplete full sync.
     pub fn disconnected(&mut self) {
+        // Pods of an unfinished batch are about to start. Masters send policies before the pods that they select.
+        if self.objects.read().freshness.epoch.is_some() {
+            self.record_restrictions();
+        }
+
         self.sync = None;
         self.mark_stale();
         self.notify();
         self.save_position();
+    }
+
+    fn record_restrictions(&mut self) {
+        // A record can change without an object, and the network must still be woken.
+        if restrictions::record(&self.cache, &self.objects) && self.pending.is_empty() {
+            self.pending.push(Change::Policies);
+        }
     }
 
     fn mark_stale(&self) {
@@ -403,6 +420,7 @@ impl DesiredState {
             self.observe_revision(synced.revision);
             self.forget_withdrawn_orders();
             self.reconcile_orphans();
+            self.record_restrictions();
             self.notify();
             return;
         };
@@ -430,6 +448,7 @@ impl DesiredState {
 
         gone.iter().for_each(|key| self.forget(key));
         self.reconcile_orphans();
+        self.record_restrictions();
         self.objects.write().freshness.epoch = Some(sync.epoch);
         self.notify();
 

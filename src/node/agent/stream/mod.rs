@@ -8,6 +8,7 @@ mod identity;
 mod lineage;
 mod outbox;
 mod renewal;
+mod restrictions;
 mod session;
 mod tunnel;
 

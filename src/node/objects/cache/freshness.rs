@@ -3,7 +3,7 @@
 use super::Name;
 use std::collections::BTreeSet;
 
-/// Maintained by the stream; empty after a start.
+/// Maintained by the stream. After a start, only the orphaned pods are known.
 #[derive(Debug, Default)]
 pub struct Freshness {
     /// The masters' epoch, from the end of a stream's full sync until that stream ends.

@@ -10,6 +10,7 @@ mod mirror_pods;
 mod network_policies;
 mod policy_tracker;
 mod references;
+mod restrictions;
 mod updates;
 
 pub use change::{Change, Name};
@@ -19,6 +20,8 @@ pub use network_policies::NetworkPolicies;
 use network_policies::PolicyChanges;
 pub use policy_tracker::PolicyTracker;
 pub use references::{api_references, claim_name, is_affected_by};
+use restrictions::Records;
+pub use restrictions::{RecordUpdate, Restrictions};
 
 use ipnet::IpNet;
 use k8s_openapi::api::certificates::v1beta1::ClusterTrustBundle;
@@ -63,6 +66,7 @@ pub struct ObjectCache {
     announcers: Announcers,
     unresponsive_nodes: UnresponsiveNodes,
     network_policies: NetworkPolicies,
+    records: Records,
     /// The pod network backend.
     backend: Backend,
     /// The UIDs of the namespaces of this node's pods, by name.
@@ -98,9 +102,10 @@ pub fn ready_agent_address(node: &Node) -> Option<SocketAddr> {
     Some(SocketAddr::new(internal_ips(node).next()?, u16::try_from(port).ok()?))
 }
 
-/// Whether the pod is in a tenant's namespace.
+/// Whether the pod is in a tenant's namespace, or is recorded as a tenant's pod.
 pub fn is_tenant_pod(pod: &Pod, cache: &ObjectCache) -> bool {
     cache.network_policies().is_tenant(pod.metadata.namespace.as_deref().unwrap_or_default())
+        || cache.is_recorded_as_tenant(pod)
 }
 
 /// Returns the volume's `claimRef`.
@@ -137,6 +142,7 @@ impl ObjectCache {
     pub fn set_static_pods(&mut self, pods: Vec<Pod>) -> Vec<Change> {
         let changed = self.static_pods.set(pods);
         changed.iter().for_each(|name| self.network_policies.touch_pod(name));
+        self.records.stale_pods.extend(changed.iter().cloned());
         changed.into_iter().map(Change::Pod).collect()
     }
 

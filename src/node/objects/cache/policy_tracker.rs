@@ -1,6 +1,7 @@
 //! Computes incremental network policy updates for this node's pods, in the network crate's types.
 
-use super::{Name, ObjectCache};
+use super::restrictions::label;
+use super::{Name, ObjectCache, Restrictions};
 use ipnet::IpNet;
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::RwLock;
@@ -35,8 +36,11 @@ impl PolicyTracker {
 
     /// The isolation by the pod's policies and, for a tenant, by its defaults and limits.
     fn pod_isolation(&mut self, cache: &ObjectCache, name: &Name, pod: &Arc<Pod>) -> Isolation {
-        let mut isolation = isolation(cache, name, pod);
-        let Some(default_ingress) = cache.network_policies().default_ingress(&name.0) else { return isolation };
+        let Restrictions { ingress, egress, tenant_ingress, .. } = cache.restrictions_of(name, pod);
+        let mut isolation =
+            Isolation { ingress: ingress.map(convert_rules), egress: egress.map(convert_rules), tenant: None };
+
+        let Some(default_ingress) = tenant_ingress else { return isolation };
         isolation.tenant = Some(name.0.clone());
 
         for rules in [&mut isolation.ingress, &mut isolation.egress].into_iter().flatten() {
@@ -57,7 +61,7 @@ impl PolicyTracker {
             });
             let from_outside = AllowRule { peers: non_pods.into(), ports: Ports::All };
 
-            default_ingress.iter().cloned().map(convert_rule).chain([from_outside]).collect()
+            default_ingress.into_iter().map(convert_rule).chain([from_outside]).collect()
         });
 
         isolation
@@ -135,38 +139,16 @@ fn truncate(rules: &mut Vec<AllowRule>) -> usize {
     original_count - rules.len()
 }
 
-fn label<'a>(pod: &'a Pod, key: &str) -> Option<&'a str> {
-    pod.metadata.labels.as_ref()?.get(key).map(String::as_str)
-}
-
-fn isolation(cache: &ObjectCache, name: &Name, pod: &Pod) -> Isolation {
-    let policies = cache.network_policies().policies(&name.0);
-    let contract::Isolation { ingress, egress } =
-        contract::Isolation::from_policies(|key| label(pod, key), &named_ports(pod), policies);
-    let all = |allowed: Option<Vec<contract::AllowRule>>| {
-        allowed.map(|allowed| allowed.into_iter().map(convert_rule).collect())
-    };
-    Isolation { ingress: all(ingress), egress: all(egress), tenant: None }
-}
-
-/// Returns the named ports of the pod's containers.
-fn named_ports(pod: &Pod) -> Vec<(String, contract::Protocol, u16)> {
-    let spec = pod.spec.iter();
-    let containers = spec.flat_map(|spec| spec.containers.iter().chain(spec.init_containers.iter().flatten()));
-    let ports = containers.flat_map(|container| container.ports.iter().flatten());
-    let named = ports.filter_map(|port| {
-        let protocol = contract::Protocol::from_name(port.protocol.as_deref())?;
-        Some((port.name.clone()?, protocol, u16::try_from(port.container_port).ok()?))
-    });
-    named.collect()
-}
-
 fn protocol(protocol: contract::Protocol) -> Protocol {
     match protocol {
         contract::Protocol::Tcp => Protocol::Tcp,
         contract::Protocol::Udp => Protocol::Udp,
         contract::Protocol::Sctp => Protocol::Sctp,
     }
+}
+
+fn convert_rules(rules: Vec<contract::AllowRule>) -> Vec<AllowRule> {
+    rules.into_iter().map(convert_rule).collect()
 }
 
 fn convert_rule(allow: contract::AllowRule) -> AllowRule {

@@ -10,7 +10,7 @@ use raftsman_api::backend::SETTINGS_RESOURCE;
 use raftsman_api::certificates::TRUST_BUNDLES;
 use raftsman_api::devices::CLAIMS as DEVICE_CLAIMS;
 use raftsman_api::federation::{CLUSTER_NETWORKS, ClusterNetwork};
-use raftsman_api::isolation::{ADDRESSES, POLICIES};
+use raftsman_api::isolation::{ADDRESSES, AddressSetChunk, CompiledPolicy, POLICIES, Policy, TENANT_POLICY};
 use raftsman_api::load_balancer::{RESERVATIONS, Reservation, UNRESPONSIVE_NODES};
 use raftsman_network::MASTER_ADDRESSES;
 use raftsman_pki::{CA_RECORDS, MEMBER_RECORDS, RENEWAL_ORDERS, REVOCATIONS};
@@ -25,6 +25,17 @@ fn decode<T: serde::de::DeserializeOwned>(json: &[u8]) -> Result<Arc<T>, serde_j
     serde_json::from_slice(json).map(Arc::new)
 }
 
+/// A policy that cannot be decoded may select any pod of its namespace, so it isolates them all and allows nothing.
+fn decode_policy(name: &Name, json: &[u8]) -> Result<CompiledPolicy, serde_json::Error> {
+    serde_json::from_slice(json).or_else(|error| {
+        tracing::error!(namespace = name.0, name = name.1, %error, "cannot decode a NetworkPolicy; it denies everything");
+
+        let default_ingress = (name.1 == TENANT_POLICY).then(Vec::new);
+        let closed = Policy { ingress: Some(Vec::new()), egress: Some(Vec::new()), default_ingress, ..Policy::default() };
+        CompiledPolicy::try_from(closed).map_err(|_| error)
+    })
+}
+
 impl ObjectCache {
     /// Adds or replaces an object and returns the resulting changes. Resources that the agent does not need are
     /// ignored.
@@ -37,6 +48,7 @@ impl ObjectCache {
         Ok(match resource {
             "pods" => {
                 self.network_policies.touch_pod(name);
+                self.records.stale_pods.insert(name.clone());
                 let mut pod: Pod = serde_json::from_slice(json)?;
                 normalize_pod(&mut pod);
                 let pod = Arc::new(pod);
@@ -147,7 +159,8 @@ impl ObjectCache {
                 changes
             }
             POLICIES => {
-                self.network_policies.put_policy(name, serde_json::from_slice(json)?);
+                self.network_policies.put_policy(name, decode_policy(name, json)?);
+                self.records.stale_namespaces.insert(key.0);
                 vec![Change::Policies]
             }
             SETTINGS_RESOURCE => {
@@ -163,7 +176,12 @@ impl ObjectCache {
                 vec![Change::Backend]
             }
             ADDRESSES => {
-                self.network_policies.put_addresses(&name.1, serde_json::from_slice(json)?);
+                // The previous version may allow an address that has since gone to another pod.
+                let addresses = serde_json::from_slice(json).unwrap_or_else(|error| {
+                    tracing::error!(name = name.1, %error, "cannot decode the peers of a NetworkPolicy; allowing none");
+                    AddressSetChunk::default()
+                });
+                self.network_policies.put_addresses(&name.1, addresses);
                 vec![Change::Policies]
             }
             _ => Vec::new(),
@@ -175,6 +193,7 @@ impl ObjectCache {
         match resource {
             "pods" => {
                 self.network_policies.touch_pod(name);
+                self.records.stale_pods.insert(name.clone());
                 let existed = self.pods.remove(name).is_some() | self.static_pods.remove_api_pod(name);
                 existed.then(|| Change::Pod(key())).into_iter().collect()
             }
@@ -225,7 +244,10 @@ impl ObjectCache {
             }
             MASTER_ADDRESSES => self.master_addresses.remove(&name.1).map(|_| Change::Backend).into_iter().collect(),
             CLUSTER_NETWORKS => self.cluster_networks.remove(&name.1).map(|_| Change::Backend).into_iter().collect(),
-            POLICIES => self.network_policies.delete_policy(name).then_some(Change::Policies).into_iter().collect(),
+            POLICIES => {
+                self.records.stale_namespaces.insert(name.0.clone());
+                self.network_policies.delete_policy(name).then_some(Change::Policies).into_iter().collect()
+            }
             ADDRESSES => {
                 self.network_policies.delete_addresses(&name.1).then_some(Change::Policies).into_iter().collect()
             }

@@ -116,7 +116,10 @@ impl Volumes {
             _ => None,
         };
 
-        let awaited = volumes::waiting_for(pod, &self.cache.read());
+        // The volumes come first in a pod's start, so this holds back all of it.
+        let is_unknown = !self.cache.read().knows_restrictions(pod);
+        let awaited = is_unknown.then(|| "waiting for a master to send the pod's network policies".to_owned());
+        let awaited = awaited.or_else(|| volumes::waiting_for(pod, &self.cache.read()));
         let awaited = awaited.or_else(|| fencing.grant_blocker(state, pod, observed));
         if let Some(reason) = awaited.or_else(|| devices.blocker(pod, observed)) {
             // Not a failure: a change of the awaited object triggers the retry at once.

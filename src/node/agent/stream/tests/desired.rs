@@ -16,7 +16,7 @@ fn name(name: &str) -> Name {
     ("ns".to_owned(), name.to_owned())
 }
 
-fn open(dir: &Path) -> (DesiredState, Arc<RwLock<ObjectCache>>, mpsc::UnboundedReceiver<SyncEvent>) {
+pub(super) fn open(dir: &Path) -> (DesiredState, Arc<RwLock<ObjectCache>>, mpsc::UnboundedReceiver<SyncEvent>) {
     let objects = Arc::default();
     let (sender, events) = mpsc::unbounded_channel();
     (DesiredState::new(Cache::open(dir.to_owned()).unwrap(), Arc::clone(&objects), sender), objects, events)
@@ -33,7 +33,7 @@ fn put(resource: &str, name: &str, revision: u64) -> Put {
     }
 }
 
-fn welcome(epoch: u64) -> Welcome {
+pub(super) fn welcome(epoch: u64) -> Welcome {
     Welcome { epoch, masters: vec!["10.0.0.1:6444".to_owned()], voters: 1, origin: None }
 }
 
@@ -141,7 +141,7 @@ async fn unknown_pods_survive_restore_until_deleted() {
     assert!(pods(&objects).is_empty());
 }
 
-fn object(resource: &str, namespace: &str, name: &str, json: Value) -> Put {
+pub(super) fn object(resource: &str, namespace: &str, name: &str, json: Value) -> Put {
     Put { namespace: namespace.to_owned(), json: json.to_string().into(), ..put(resource, name, 1) }
 }
 

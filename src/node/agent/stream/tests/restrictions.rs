@@ -1,0 +1,164 @@
+//! Tests that neither a restore nor a damaged cache lifts a pod's restrictions.
+
+use super::desired::{object, open, welcome};
+use crate::stream::DesiredState;
+use parking_lot::RwLock;
+use raftsman_api::isolation::{POLICIES, TENANT_POLICY};
+use raftsman_network::interface::policy::Isolation;
+use raftsman_node_objects::cache::{ObjectCache, PolicyTracker, is_tenant_pod};
+use raftsman_proto::v1::{Put, Synced};
+use serde_json::{Value, json};
+use std::fs;
+use std::path::Path;
+
+const POLICY_FILE: &str = "raftsman.io~policies/ns/policy";
+const RECORD_FILE: &str = "raftsman.io~restrictions/ns/web";
+
+fn pod(name: &str) -> Put {
+    object("pods", "ns", name, json!({"metadata": {"namespace": "ns", "name": name, "uid": name}}))
+}
+
+fn policy(rules: Value) -> Put {
+    object(POLICIES, "ns", "policy", rules)
+}
+
+fn deny_ingress() -> Put {
+    policy(json!({"ingress": []}))
+}
+
+fn allow_ingress() -> Put {
+    policy(json!({"ingress": [{}]}))
+}
+
+fn ingress_denied() -> Isolation {
+    Isolation { ingress: Some(Vec::new()), ..Isolation::default() }
+}
+
+fn full_sync(desired: &mut DesiredState, epoch: u64, revision: u64, objects: Vec<Put>) {
+    desired.disconnected();
+    desired.connected(&welcome(epoch), 1);
+    objects.into_iter().for_each(|put| desired.put(put));
+    desired.synced(&Synced { revision });
+}
+
+/// Leaves the cache of an agent that ran pod `web` under a policy that denies all ingress.
+async fn write_cache(dir: &Path) {
+    let (mut desired, ..) = open(dir);
+    full_sync(&mut desired, 0, 50, vec![deny_ingress(), pod("web")]);
+    desired.flush().await;
+}
+
+/// What the network is told about a pod.
+fn isolation(objects: &RwLock<ObjectCache>, uid: &str) -> Isolation {
+    let pods = PolicyTracker::default().update(objects).pods;
+    let (_, isolation) = pods.into_iter().find(|(other, _)| other == uid).unwrap();
+    Isolation::clone(&isolation.unwrap())
+}
+
+fn may_start(objects: &RwLock<ObjectCache>) -> bool {
+    let objects = objects.read();
+    objects.pods().all(|(_, pod)| objects.knows_restrictions(pod))
+}
+
+#[tokio::test]
+async fn an_orphan_keeps_its_policies_whatever_the_masters_send() {
+    // A restore, and a rollback of the masters' disks.
+    for (epoch, revision) in [(7, 1000), (0, 20)] {
+        for restored in [vec![], vec![allow_ingress(), pod("other")]] {
+            let dir = tempfile::tempdir().unwrap();
+            write_cache(dir.path()).await;
+
+            let (mut desired, objects, _events) = open(dir.path());
+            desired.connected(&welcome(epoch), 1);
+            restored.iter().for_each(|put| desired.put(put.clone()));
+            assert_eq!(isolation(&objects, "web"), ingress_denied(), "during the sync");
+
+            desired.synced(&Synced { revision });
+            assert_eq!(isolation(&objects, "web"), ingress_denied(), "after the sync");
+            desired.flush().await;
+
+            let (mut desired, objects, _events) = open(dir.path());
+            assert_eq!(isolation(&objects, "web"), ingress_denied(), "after a restart");
+            full_sync(&mut desired, epoch, revision, restored);
+            assert_eq!(isolation(&objects, "web"), ingress_denied(), "after the next sync");
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_orphans_policies_apply_to_no_other_pod() {
+    let dir = tempfile::tempdir().unwrap();
+    write_cache(dir.path()).await;
+
+    let (mut desired, objects, _events) = open(dir.path());
+    full_sync(&mut desired, 7, 1000, vec![pod("other")]);
+    assert_eq!(isolation(&objects, "other"), Isolation::default());
+}
+
+#[tokio::test]
+async fn an_orphan_stays_a_tenant_and_can_only_gain_restrictions() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut desired, objects, _events) = open(dir.path());
+    let tenant = object(POLICIES, "ns", TENANT_POLICY, json!({"defaultIngress": []}));
+    full_sync(&mut desired, 0, 50, vec![tenant, pod("web")]);
+    let before = isolation(&objects, "web");
+    assert_eq!(before.tenant.as_deref(), Some("ns"));
+
+    full_sync(&mut desired, 7, 1000, vec![policy(json!({"ingress": [{}], "egress": []}))]);
+    assert_eq!(isolation(&objects, "web"), Isolation { egress: Some(Vec::new()), ..before });
+
+    let objects = objects.read();
+    assert!(is_tenant_pod(objects.pods().next().unwrap().1, &objects));
+}
+
+#[tokio::test]
+async fn a_torn_or_lost_policy_opens_nothing() {
+    let tear: fn(&Path) = |path| fs::write(path, "").unwrap();
+    let lose: fn(&Path) = |path| fs::remove_file(path).unwrap();
+
+    for damage in [tear, lose] {
+        let dir = tempfile::tempdir().unwrap();
+        write_cache(dir.path()).await;
+
+        damage(&dir.path().join(POLICY_FILE));
+        let (_desired, objects, _events) = open(dir.path());
+        assert_eq!((isolation(&objects, "web"), may_start(&objects)), (ingress_denied(), true));
+
+        damage(&dir.path().join(RECORD_FILE));
+        damage(&dir.path().join("position.json"));
+        let (mut desired, objects, _events) = open(dir.path());
+        let closed = Isolation { ingress: Some(Vec::new()), egress: Some(Vec::new()), tenant: Some("ns".to_owned()) };
+        assert_eq!((isolation(&objects, "web"), may_start(&objects)), (closed, false));
+
+        let mut tracker = PolicyTracker::default();
+        tracker.update(&objects);
+        tracker.is_synced = true;
+        full_sync(&mut desired, 0, 60, vec![pod("web")]);
+        assert_eq!(tracker.update(&objects).pods, [("web".to_owned(), Some(Isolation::default().into()))]);
+        assert!(may_start(&objects));
+    }
+}
+
+#[tokio::test]
+async fn a_rejected_policy_closes_its_namespace() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut desired, objects, _events) = open(dir.path());
+    full_sync(&mut desired, 0, 50, vec![allow_ingress(), pod("web")]);
+
+    desired.put(policy(json!({"ingress": [{"peers": [{"unknown": 1}]}]})));
+    desired.synced(&Synced { revision: 51 });
+    assert_eq!(isolation(&objects, "web"), Isolation { egress: Some(Vec::new()), ..ingress_denied() });
+}
+
+#[tokio::test]
+async fn the_cache_of_release_0_2_0_gets_records_from_its_policies() {
+    let dir = tempfile::tempdir().unwrap();
+    write_cache(dir.path()).await;
+    fs::remove_file(dir.path().join(RECORD_FILE)).unwrap();
+    fs::write(dir.path().join("position.json"), r#"{"revision": 50, "masters": ["10.0.0.1:6444"]}"#).unwrap();
+
+    let (desired, objects, _events) = open(dir.path());
+    assert_eq!((isolation(&objects, "web"), may_start(&objects)), (ingress_denied(), true));
+    desired.flush().await;
+    assert!(dir.path().join(RECORD_FILE).exists());
+}
