@@ -57,7 +57,7 @@ fn phase(claim: &PersistentVolumeClaim) -> Option<&str> {
 }
 
 /// Returns the claim that a pod volume refers to, and its PersistentVolume. Both must confirm the binding.
-fn binding(declared: &ApiVolume, pod: &Pod, cache: &ObjectCache) -> Result<Binding, VolumeError> {
+pub(crate) fn binding(declared: &ApiVolume, pod: &Pod, cache: &ObjectCache) -> Result<Binding, VolumeError> {
     let claim = usable_claim(declared, pod, cache)?;
     let name = claim.metadata.name.as_deref().unwrap_or_default();
 

@@ -166,6 +166,13 @@ pub enum NotReady {
 
     #[error("volume uses the ReadWriteOncePod access mode and is already in use by another pod")]
     InExclusiveUse,
+    #[error(
+        "the volume is ReadWriteOnce, and the orphaned pod {namespace}/{name} still uses it; end that pod with \
+         `raftsman orphans remove-pod`"
+    )]
+    HeldByOrphan { namespace: String, name: String },
+    #[error("waiting for the removed pod with UID {uid} to stop, because it still uses this ReadWriteOnce volume")]
+    HeldByRemovedPod { uid: String },
     #[error("waiting for the previous pod {namespace}/{name} (UID {uid}) to stop, because it may use the same volumes")]
     Predecessor { namespace: String, name: String, uid: String },
     #[error("cannot check for a previous pod {namespace}/{name}: {source}")]

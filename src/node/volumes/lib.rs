@@ -21,6 +21,7 @@ mod error;
 mod exclusive;
 pub mod fault_disk;
 mod git_repo;
+mod holds;
 mod host_path;
 mod image;
 mod kubelet_paths;

@@ -4,6 +4,7 @@ use crate::credentials::IssuedCredentials;
 use crate::ownership::FsGroup;
 use crate::{
     ContentBudget, PodFencing, VolumeContext, VolumeError, VolumeHost, atomic_writer, claim, exclusive, from_spec,
+    holds,
 };
 use k8s_openapi::api::core::v1::{Pod, Volume as ApiVolume};
 use parking_lot::RwLock;
@@ -105,6 +106,11 @@ fn prepare(
         let volume = from_spec(declared, pod, &cache.read()).map_err(with_name)?;
         if only_live && !volume.is_live() {
             continue;
+        }
+
+        if claim_name(pod, declared).is_some() {
+            let (claim, volume) = claim::binding(declared, pod, &cache.read()).map_err(with_name)?;
+            holds::acquire(host, dir, (&claim, &volume), cache).map_err(with_name)?;
         }
 
         let exclusive_volume = claim::exclusive_volume(declared, pod, &cache.read());

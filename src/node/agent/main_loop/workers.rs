@@ -5,7 +5,8 @@ use crate::plan::{Allocation, PodFootprint, Rejection, ResizeState};
 use crate::pod_worker::{DesiredPod, Worker, WorkerEvent};
 use crate::span::pod_span;
 use jiff::Timestamp;
-use raftsman_node_objects::cache::{Change, Name, is_affected_by};
+use k8s_openapi::api::core::v1::Pod;
+use raftsman_node_objects::cache::{Change, Name, claim_name, is_affected_by};
 use raftsman_node_objects::pod::{has_started, is_static};
 use std::collections::HashSet;
 use tokio::sync::watch;
@@ -135,7 +136,7 @@ impl MainLoop {
         let Some(uid) = self.workers.iter().find(|(_, handle)| handle.task == id).map(|(uid, _)| uid.clone()) else {
             return;
         };
-        let name = self.workers.remove(&uid).map(|handle| handle.name).unwrap_or_default();
+        let Some(WorkerHandle { name, desired, .. }) = self.workers.remove(&uid) else { return };
         self.deferred.remove(&uid);
         self.context.volumes.directories.pods_with_worker.lock().remove(&uid);
         self.context.volumes.directories.wake();
@@ -150,9 +151,19 @@ impl MainLoop {
             successor.send(WorkerEvent::ContentChanged);
         }
 
+        self.wake_claim_users(&name.0, &desired.borrow().pod);
+
         if let Some(pending) = &mut self.pending_epoch {
             pending.orphans.remove(&uid);
             self.publish_synced_epoch();
+        }
+    }
+
+    /// Wakes the pods that may be waiting for the claims of an orphan that has ended.
+    fn wake_claim_users(&self, namespace: &str, ended: &Pod) {
+        let volumes = ended.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+        for claim in volumes.filter_map(|volume| claim_name(ended, volume)) {
+            self.content_changed(&Change::Claim((namespace.to_owned(), claim)));
         }
     }
 

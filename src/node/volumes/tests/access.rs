@@ -224,3 +224,48 @@ fn an_emptied_directory_is_refused_unless_its_pod_emptied_it_or_the_loss_is_acce
     assert!(!host.update_markers(&RwLock::default()));
     assert_eq!(start_pod(&recorded), Ok(()));
 }
+
+#[test]
+fn no_pod_starts_on_a_read_write_once_claim_that_an_orphan_holds() {
+    let dir = tempfile::tempdir().unwrap();
+    let pod_dir = |name: &str| dir.path().join("pods").join(name);
+    let create_sandbox = |name: &str| std::fs::write(pod_dir(name).join("resolv.conf"), "").unwrap();
+
+    let cache = RwLock::default();
+    let mut binding = binding();
+    put(&cache, "persistentvolumeclaims", &binding["claim"]);
+    put(&cache, "persistentvolumes", &binding["volume"]);
+
+    // Each call has a new `VolumeHost`, as after an agent restart.
+    let start = |name: &str| {
+        put(&cache, "pods", &json!({"metadata": {"namespace": "ns", "name": name, "uid": name}}));
+        let credentials = IssuedCredentials::default();
+        let host = host(dir.path());
+        let result =
+            set_up(&pod(named_claim()), &downward_info(), &pod_dir(name), &host, &cache, &credentials, &unfenced());
+        result.map(drop).map_err(|error| error.to_string())
+    };
+
+    assert_eq!(start("orphan"), Ok(()));
+    assert_eq!(start("sibling"), Ok(()), "pods that the API knows share the claim");
+    create_sandbox("orphan");
+
+    let orphan = ("ns".to_owned(), "orphan".to_owned());
+    cache.write().freshness.orphaned_pods.insert(orphan.clone());
+    assert!(start("new").unwrap_err().contains("the orphaned pod ns/orphan still uses it"));
+    assert_eq!([start("orphan"), start("sibling")], [Ok(()), Ok(())], "pods that use it can restart");
+
+    set(&mut binding, "claim.spec.accessModes", json!(["ReadWriteMany"]));
+    put(&cache, "persistentvolumeclaims", &binding["claim"]);
+    assert_eq!(start("shared"), Ok(()));
+    set(&mut binding, "claim.spec.accessModes", json!(["ReadWriteOnce"]));
+    put(&cache, "persistentvolumeclaims", &binding["claim"]);
+
+    // The orphan is in its grace period.
+    cache.write().freshness.orphaned_pods.clear();
+    cache.write().delete("pods", &orphan);
+    assert!(start("new").unwrap_err().contains("waiting for the removed pod with UID orphan"));
+
+    std::fs::remove_dir_all(pod_dir("orphan")).unwrap();
+    assert_eq!(start("new"), Ok(()));
+}

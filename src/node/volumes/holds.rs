@@ -1,0 +1,86 @@
+//! Keeps a pod from starting on a `ReadWriteOnce` volume that an orphaned pod still uses.
+//!
+//! Pods that the API knows may share such a volume on one node. But no controller counts an orphan, so a Deployment
+//! with one replica would get a second writer.
+//!
+//! Each pod that uses such a volume has a marker file among its volumes. Unlike the cached Pod, the marker lasts
+//! through the grace period of an orphan that is being removed, and is deleted only when its containers are gone.
+
+use crate::{NotReady, VolumeError, VolumeHost};
+use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
+use parking_lot::RwLock;
+use raftsman_node_host::pod_volume_dir;
+use raftsman_node_objects::cache::ObjectCache;
+use sha2::{Digest as _, Sha256};
+use std::path::Path;
+use std::{fs, io};
+
+/// Marks the volume as used by the pod whose directory is `pod_dir`. Idempotent. Blocks.
+///
+/// # Errors
+///
+/// An orphan holds the volume, or the pods' directories cannot be read.
+pub(crate) fn acquire(
+    host: &VolumeHost,
+    pod_dir: &Path,
+    (claim, volume): (&PersistentVolumeClaim, &PersistentVolume),
+    cache: &RwLock<ObjectCache>,
+) -> Result<(), VolumeError> {
+    let mut modes = claim.spec.iter().flat_map(|spec| spec.access_modes.iter().flatten());
+    if modes.any(|mode| mode == "ReadWriteMany" || mode == "ReadOnlyMany") {
+        return Ok(());
+    }
+
+    let name = marker_name(volume);
+    let marker = pod_volume_dir(pod_dir, &name);
+    let failed = |error: io::Error| VolumeError::io(&marker, error);
+    if marker.exists() {
+        return Ok(());
+    }
+    marker.parent().map_or(Ok(()), fs::create_dir_all).map_err(failed)?;
+
+    // A pod that release 0.2.0 started has no marker. It already uses the volume, and must be able to restart.
+    if !has_sandbox(pod_dir) {
+        for other in fs::read_dir(pod_dir.parent().unwrap_or(pod_dir)).map_err(failed)? {
+            let other = other.map_err(failed)?;
+            if pod_volume_dir(&other.path(), &name).exists() {
+                check_holder(host, &other.file_name().to_string_lossy(), &other.path(), &cache.read())?;
+            }
+        }
+    }
+
+    fs::write(&marker, "").map_err(failed)
+}
+
+/// Checks that the pod with this UID, which has a marker, is no orphan.
+fn check_holder(host: &VolumeHost, uid: &str, pod_dir: &Path, cache: &ObjectCache) -> Result<(), NotReady> {
+    let cached = cache.pods().find(|(_, pod)| pod.metadata.uid.as_deref() == Some(uid));
+
+    match cached {
+        Some((name, _)) if cache.freshness.orphaned_pods.contains(name) => {
+            Err(NotReady::HeldByOrphan { namespace: name.0.clone(), name: name.1.clone() })
+        }
+        Some(_) => Ok(()),
+        None if has_sandbox(pod_dir) || host.directories.pods_with_worker.lock().contains(uid) => {
+            Err(NotReady::HeldByRemovedPod { uid: uid.to_owned() })
+        }
+        // The pod never started, and was deleted while the agent was down.
+        None => Ok(()),
+    }
+}
+
+/// The runtime writes this file when it creates the sandbox, and deletes it when it releases the pod.
+fn has_sandbox(pod_dir: &Path) -> bool {
+    pod_dir.join("resolv.conf").exists()
+}
+
+/// Names the storage instead of the object, because `raftsman orphans adopt` gives a directory a new PersistentVolume.
+fn marker_name(volume: &PersistentVolume) -> String {
+    let spec = volume.spec.as_ref();
+    let csi = spec.and_then(|spec| spec.csi.as_ref()).map(|csi| format!("csi {} {}", csi.driver, csi.volume_handle));
+    let storage = csi.unwrap_or_else(|| format!("volume {}", volume.metadata.name.as_deref().unwrap_or_default()));
+
+    // Volume names cannot contain a dot, so this cannot collide.
+    let digest: String = Sha256::digest(storage).iter().take(16).map(|byte| format!("{byte:02x}")).collect();
+    format!(".uses-{digest}")
+}
