@@ -6,18 +6,14 @@ use crate::rules::family_config::FamilyConfig;
 use crate::rules::layout::{BY_ADDRESS, BY_PORT, Maps};
 use crate::rules::model::Balancer;
 use crate::rules::parts::{
-    MASQUERADE_MARK, Rule, address_registers, load_destination, load_port, load_source, mark_for_masquerade, source_in,
-    source_not_in,
+    Rule, address_registers, load_destination, load_port, load_source, mark_for_masquerade, source_not_in,
 };
 
 /// Builds a balancer's chain.
 pub fn balancer_ops(balancer: &Balancer, config: &FamilyConfig) -> Vec<Op> {
     let chain = balancer.chain_name();
     let mut rules: Vec<Rule> = Vec::new();
-    if let Some(unmarked) = balancer.unmarked() {
-        let goto_unmarked = Expr::Verdict(Verdict::Goto(unmarked.chain_name()));
-        rules.push([source_in(config.cluster_cidr), vec![goto_unmarked]].concat());
-    } else if balancer.mark {
+    if balancer.mark {
         rules.push([source_not_in(config.cluster_cidr), mark_for_masquerade()].concat());
     }
     let registers = Registers::new(balancer, config.family);
@@ -25,11 +21,10 @@ pub fn balancer_ops(balancer: &Balancer, config: &FamilyConfig) -> Vec<Op> {
         rules.extend(affinity_rules(balancer, &registers, seconds));
     }
     // Also the fallback when the affinity map is full.
-    let mark = if balancer.affinity.is_some() { registers.set_mark(balancer) } else { Vec::new() };
     // The chosen slot may be replaced or removed during the lookup. The first slot exists as long as any does.
     for count in [balancer.count, 1] {
         let choose = registers.choose(&Balancer { count, ..*balancer }, registers.maps.endpoints, registers.endpoint);
-        rules.push([registers.load_frontend(), choose, mark.clone(), registers.dnat()].concat());
+        rules.push([registers.load_frontend(), choose, registers.dnat()].concat());
     }
 
     // A miss must not leave an untranslated connection behind.
@@ -51,21 +46,19 @@ struct Registers {
     protocol: u32,
     index: u32,
     endpoint: u32,
-    /// Scratch register that is free by the time the mark is set.
-    mark: u32,
 }
 
 impl Registers {
     fn new(balancer: &Balancer, family: IpFamily) -> Self {
         let address = address_registers(family);
         let protocol = 2 * address;
-        let (endpoint, mark) = match family {
-            IpFamily::V4 => (6, 8),
-            IpFamily::V6 => (protocol + 3, 0),
+        let endpoint = match family {
+            IpFamily::V4 => 6,
+            IpFamily::V6 => protocol + 3,
         };
         let (maps, client, frontend) =
             if balancer.node_port { (BY_PORT, address, protocol) } else { (BY_ADDRESS, 0, address) };
-        Self { family, maps, client, frontend, protocol, index: protocol + 2, endpoint, mark }
+        Self { family, maps, client, frontend, protocol, index: protocol + 2, endpoint }
     }
 
     fn load_frontend(&self) -> Rule {
@@ -84,15 +77,6 @@ impl Registers {
         let port = reg(self.endpoint + address_registers(self.family));
         vec![Expr::Dnat { family: self.family.into(), addr: reg(self.endpoint), port }]
     }
-
-    /// Overwrites the packet mark with its final value.
-    fn set_mark(&self, balancer: &Balancer) -> Rule {
-        let value = if balancer.mark { MASQUERADE_MARK } else { 0 };
-        vec![
-            Expr::Immediate { dreg: reg(self.mark), data: value.to_ne_bytes().to_vec() },
-            Expr::MetaSet { sreg: reg(self.mark), key: MetaKey::Mark },
-        ]
-    }
 }
 
 /// Session affinity: use the client's recorded endpoint if it still exists; otherwise pick another and record it.
@@ -108,18 +92,22 @@ fn affinity_rules(balancer: &Balancer, registers: &Registers, seconds: u32) -> [
     let lookup_pinned = vec![Expr::MapValue { map, sreg: key, dreg: data }];
 
     // The ID is passed through the packet mark because nft 1.0.6, which users list the table with, crashes on a lookup
-    // whose key comes from another lookup.
+    // whose key comes from another lookup. Other programs route and filter by the mark, so it is put back at once.
+    // Meanwhile it is kept in the endpoint's register, which the lookup then overwrites.
+    let saved_mark = reg(registers.endpoint);
     let endpoint = || {
         vec![
+            Expr::Meta { dreg: saved_mark, key: MetaKey::Mark },
             Expr::MetaSet { sreg: data, key: MetaKey::Mark },
             Expr::Meta { dreg: data, key: MetaKey::Mark },
+            Expr::MetaSet { sreg: saved_mark, key: MetaKey::Mark },
             Expr::MapValue { map: maps.pins.to_owned(), sreg: reg(registers.frontend), dreg: reg(registers.endpoint) },
         ]
     };
 
     let frontend = [vec![load_source(registers.family, registers.client)], registers.load_frontend()].concat();
     let choose = registers.choose(balancer, maps.choices, registers.index);
-    let end = [registers.set_mark(balancer), registers.dnat()].concat();
+    let end = registers.dnat();
 
     [
         [frontend.clone(), lookup_pinned, endpoint(), vec![remember.clone()], end.clone()].concat(),

@@ -43,7 +43,6 @@ pub fn diff(old: &Ruleset, new: &Ruleset, chains: &BTreeSet<Balancer>) -> Vec<Tr
     let mut first = Transaction::new();
     let mut second = Transaction::new();
 
-    // In ascending order, so that an unmarked chain precedes the marked one that goes to it.
     let mut new_chains: Transaction = new.balancers().difference(chains).copied().map(Change::Chain).collect();
     for (frontend, sources) in
         new.source_ranges.iter().filter(|(frontend, sources)| old.source_ranges.get(*frontend) != Some(*sources))

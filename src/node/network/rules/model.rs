@@ -67,12 +67,6 @@ impl Balancer {
         if self.local { LOCAL_BASE } else { 0 }
     }
 
-    /// The unmarked variant that serves in-cluster clients. Needed only with session affinity, where marking is not a
-    /// separate rule of the chain.
-    pub fn unmarked(&self) -> Option<Self> {
-        (self.mark && self.affinity.is_some()).then_some(Self { mark: false, ..*self })
-    }
-
     pub fn chain_name(&self) -> String {
         let mut name = String::from(if self.node_port { "np" } else { "lb" });
         if self.mark {
@@ -119,13 +113,13 @@ pub struct Ruleset {
 }
 
 impl Ruleset {
-    /// The chains that the targets reference, each ordered after the chains that it references itself.
+    /// The chains that the targets reference.
     pub fn balancers(&self) -> BTreeSet<Balancer> {
-        let direct = self.targets.values().filter_map(|target| match target {
+        let balancers = self.targets.values().filter_map(|target| match target {
             Target::Balance(balancer) => Some(*balancer),
             Target::Drop | Target::Reject => None,
         });
-        direct.flat_map(|balancer| [Some(balancer), balancer.unmarked()]).flatten().collect()
+        balancers.collect()
     }
 
     pub fn frontends(&self) -> BTreeSet<Frontend> {

@@ -272,10 +272,8 @@ impl ServiceTable {
         }
 
         let used = self.service_map.as_ref().map(ServiceMap::balancers).unwrap_or_default();
-        // In descending order: a marked chain goes to the unmarked one that precedes it.
-        let mut unused: Vec<Op> =
+        let unused: Vec<Op> =
             self.chains.difference(&used).map(|chain| Op::DeleteChain { name: chain.chain_name() }).collect();
-        unused.reverse();
         match self.socket.commit(self.family.into(), &self.name, &unused) {
             Ok(()) => self.chains.retain(|chain| used.contains(chain)),
             Err(error) => tracing::debug!(%error, "failed to delete unused chains"),

@@ -1,6 +1,6 @@
 //! Session affinity and traffic policies.
 
-use crate::lab::{Lab, service};
+use crate::lab::{Lab, run_optional_tool, service};
 use crate::traffic::{distinct, probe, probe_many, tcp_server, try_probe};
 use raftsman_network::interface::Affinity;
 
@@ -73,4 +73,31 @@ async fn local_policies_keep_traffic_on_its_node() {
     assert_eq!(distinct(probe_many(&on_third.netns, &third, 40)), ["a", "b"]);
     assert_eq!(distinct(probe_many(&lab.hosts[2].netns, &third, 40)), ["a", "b"]);
     assert_eq!(distinct(probe_many(&on_third.netns, "10.96.1.2:80", 40)), ["a", "b"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn affinity_keeps_the_packet_mark_of_other_programs() {
+    const MARK_AND_CHECK: &str = "table ip other {
+        chain mark_first { type filter hook prerouting priority -150; tcp dport { 80, 30001 } meta mark set 0x80001; }
+        chain check { type filter hook forward priority 20; tcp dport 8080 meta mark & 0xffffbfff != 0x80001 drop; }
+    }";
+
+    let lab = Lab::new(1).await;
+    let server = lab.pod(0, "server").await;
+    let client = lab.pod(0, "client").await;
+    tcp_server(&server.netns, "server", 8080);
+
+    let mut web = service("web", "10.96.1.1", &[&server]);
+    web.affinity = Affinity::ClientIp(600);
+    web.ports[0].node_port = Some(30001);
+    lab.serve(&[web]).await;
+
+    let Some(output) = lab.hosts[0].netns.run(|| run_optional_tool("nft", &[MARK_AND_CHECK])) else { return };
+    assert!(output.status.success(), "{output:?}");
+
+    // The first connection chooses an endpoint, and the second finds it.
+    for _ in 0..2 {
+        assert_eq!(probe(&client.netns, "10.96.1.1:80").server, "server");
+        assert_eq!(probe(&lab.outside, "10.89.0.21:30001").server, "server");
+    }
 }

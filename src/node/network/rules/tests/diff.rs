@@ -20,7 +20,6 @@ impl FakeKernel {
         let rules = &mut self.rules;
         match change.clone() {
             Change::Chain(balancer) => {
-                assert!(balancer.unmarked().is_none_or(|b| self.chains.contains(&b)), "refers to a missing chain");
                 assert!(self.chains.insert(balancer), "chain exists");
             }
             Change::AddSlot(slot, to) => {
