@@ -2,6 +2,7 @@
 
 pub mod backends;
 mod conn;
+pub mod conntrack;
 mod devices;
 pub mod host;
 mod ipam;

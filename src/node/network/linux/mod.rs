@@ -15,7 +15,7 @@ use crate::interface::{
     PolicyUpdate, RemoteClusters, RemoteHealth, ServiceUpdate,
 };
 use crate::links::pods::{self, AttachedPod, Uplink};
-use crate::links::{Ipam, Namespace, PodRouting, RouteConn, address_of, host};
+use crate::links::{Ipam, Namespace, PodRouting, RouteConn, address_of, conntrack, host};
 use crate::nft::NftSocket;
 use crate::policy::PolicyTables;
 use crate::rules::{FamilyConfig, ServiceTables};
@@ -272,6 +272,14 @@ impl Network for LinuxNetwork {
         }
 
         self.with_tables(move |tables| tables.configure(&families)).await?;
+
+        // After the tables, whose creation loads the kernel module that has these settings.
+        let configure_conntrack = || {
+            conntrack::configure();
+            Ok(())
+        };
+        self.namespace.run(configure_conntrack).await?;
+
         self.resolver.configure(node).await
     }
 

@@ -354,3 +354,17 @@ async fn a_process_inside_its_namespace_needs_no_path() {
     assert_eq!(attached.1, [PodAddresses { uid: "u".to_owned(), ips: attached.0 }]);
     assert_eq!(lab.outside.inventory().await, before);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn half_closed_connections_are_tracked_for_at_least_an_hour() {
+    const SETTING: &str = "/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_close_wait";
+
+    let lab = Lab::new(1).await;
+    let host = &lab.hosts[0];
+    let timeout = || host.netns.run(|| std::fs::read_to_string(SETTING).unwrap());
+    assert_eq!(timeout(), "3600\n");
+
+    host.netns.run(|| std::fs::write(SETTING, "7200").unwrap());
+    host.network.configure(&host.node()).await.unwrap();
+    assert_eq!(timeout(), "7200\n");
+}
