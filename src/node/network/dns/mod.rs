@@ -14,6 +14,7 @@ mod resolver;
 mod server;
 mod slots;
 mod table;
+pub mod table_owner;
 #[cfg(test)]
 mod tests;
 mod upstream;

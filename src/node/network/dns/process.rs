@@ -3,6 +3,7 @@
 
 use crate::dns::protocol::{self, ControlRequest, ControlResponse};
 use crate::dns::server::{ServerState, serve_tcp, serve_udp};
+use crate::dns::table_owner::Holder;
 use crate::interface::ServiceUpdate;
 use raftsman_util::task;
 use std::io;
@@ -76,7 +77,13 @@ async fn run(sockets: Arc<Sockets>, directory: &Path) -> io::Result<()> {
     socket2::SockRef::from(&sockets.control).listen(128)?;
     let control = UnixListener::from_std(sockets.control.try_clone()?.into())?;
 
-    let resolver = Arc::new(Resolver { sockets, state: Arc::default(), is_serving: AtomicBool::new(false) });
+    let table_owner = Arc::new(Holder::default());
+    if let Err(error) = table_owner.listen(directory) {
+        tracing::warn!(%error, "cannot hold the nftables owner socket for the agent");
+    }
+
+    let is_serving = AtomicBool::new(false);
+    let resolver = Arc::new(Resolver { sockets, state: Arc::default(), is_serving, table_owner });
     tracing::info!(directory = %directory.display(), "DNS resolver started; waiting for configuration");
 
     loop {
@@ -96,6 +103,7 @@ struct Resolver {
     sockets: Arc<Sockets>,
     state: Arc<ServerState>,
     is_serving: AtomicBool,
+    table_owner: Arc<Holder>,
 }
 
 impl Resolver {
@@ -114,7 +122,11 @@ impl Resolver {
                 tracing::info!(program = %program.display(), "re-executing as another binary");
                 return Err(self.sockets.exec(&program, &arguments).to_string());
             }
-            ControlRequest::End => std::process::exit(0),
+            ControlRequest::End => {
+                // The caller takes the closed connection as proof that nothing is left.
+                self.table_owner.release();
+                std::process::exit(0)
+            }
             ControlRequest::Names(names) => {
                 let address = self.address().map_err(|error| error.to_string())?;
                 if address != names.address {

@@ -2,6 +2,7 @@
 
 use crate::dns::launch::{ControlClient, ResolverLauncher};
 use crate::dns::protocol::{ControlRequest, ResolverConfig};
+use crate::dns::table_owner;
 use crate::interface::{
     ControlError, NetworkError, NodeNetwork, ResolverError, ServiceEntry, ServiceKey, ServiceUpdate,
 };
@@ -9,6 +10,7 @@ use crate::links::Namespace;
 use raftsman_util::task;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
+use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
@@ -31,8 +33,9 @@ enum Command {
 }
 
 impl Resolver {
-    /// Creates the handle. The process is not contacted or started until it is configured.
-    pub fn new(launcher: ResolverLauncher, namespace: Namespace) -> Self {
+    /// Creates the handle. The process is not contacted or started until it is configured. Every process is given
+    /// the socket `table_owner` to hold.
+    pub fn new(launcher: ResolverLauncher, namespace: Namespace, table_owner: OwnedFd) -> Self {
         let (commands, receiver) = mpsc::unbounded_channel();
         let supervisor = ProcessSupervisor {
             launcher: launcher.clone(),
@@ -40,6 +43,7 @@ impl Resolver {
             config: None,
             services: None,
             tenants: Vec::new(),
+            table_owner: Arc::new(table_owner),
             client: None,
         };
         task::spawn(supervisor.run(receiver));
@@ -100,6 +104,7 @@ struct ProcessSupervisor {
     config: Option<ResolverConfig>,
     services: Option<BTreeMap<ServiceKey, Arc<ServiceEntry>>>,
     tenants: Vec<(IpAddr, String)>,
+    table_owner: Arc<OwnedFd>,
     client: Option<ControlClient>,
 }
 
@@ -208,6 +213,7 @@ impl ProcessSupervisor {
             Ok(Some(client)) => match send_all(client, &requests).await {
                 Ok(client) => {
                     self.client = Some(client);
+                    self.deposit_table_owner().await;
                     return Ok(());
                 }
                 Err(error) => tracing::info!(error = error.to_string(), "replacing the running DNS resolver"),
@@ -221,8 +227,16 @@ impl ProcessSupervisor {
         let initialize_error =
             |source| ResolverError::Initialize { directory: self.launcher.directory.clone(), source };
         self.client = Some(send_all(client, &requests).await.map_err(initialize_error)?);
+        self.deposit_table_owner().await;
 
         Ok(())
+    }
+
+    async fn deposit_table_owner(&self) {
+        let socket = Arc::clone(&self.table_owner);
+        if let Err(error) = table_owner::deposit(self.launcher.directory.clone(), socket).await {
+            tracing::warn!(%error, "a reload of the host's firewall will lift network policies while the agent is down");
+        }
     }
 }
 

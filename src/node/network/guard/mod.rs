@@ -16,6 +16,9 @@ use table::GuardTable;
 /// Appended to the name of the Service table.
 pub const TABLE_SUFFIX: &str = "-guard";
 
+/// Stands for the namespace of a tenant's pod whose object is lost. No namespace can have this name.
+const UNKNOWN_TENANT: &str = "_unknown";
+
 /// Tracks the hosts and the tenants' pods, and keeps the table in sync with them. Blocking.
 pub struct Guard {
     table: GuardTable,
@@ -48,6 +51,12 @@ impl Guard {
         }
     }
 
+    /// For a second table, which would only count the same connections again.
+    pub fn without_limits(mut self) -> Self {
+        self.table.omit_limits();
+        self
+    }
+
     pub fn set_hosts(&mut self, hosts: Arc<ClusterHosts>) -> Result<(), NetworkError> {
         self.hosts = hosts;
         self.sync()
@@ -55,6 +64,9 @@ impl Guard {
 
     pub fn update(&mut self, update: &PolicyUpdate) -> Result<(), NetworkError> {
         if update.is_full {
+            if self.tenants.is_none() {
+                self.inherit_tenants(update);
+            }
             self.tenants = Some(BTreeMap::new());
         }
         let Some(tenants) = &mut self.tenants else { return Ok(()) };
@@ -70,6 +82,19 @@ impl Guard {
         }
 
         self.sync()
+    }
+
+    /// Keeps the restrictions of the pods that an earlier process knew as tenants' pods, and that `update` lacks.
+    fn inherit_tenants(&mut self, update: &PolicyUpdate) {
+        let is_known = |uid: &str| update.pods.iter().any(|(known, _)| known == uid);
+
+        for (uid, pod) in self.attached.iter_mut().filter(|(uid, _)| !is_known(uid)) {
+            let was_tenant = self.table.restricts(&host_veth_name(&self.pod_prefix, uid)).unwrap_or_else(|error| {
+                tracing::warn!(uid, %error, "cannot read whether a pod is a tenant's; restricting it as one");
+                true
+            });
+            pod.tenant = was_tenant.then(|| UNKNOWN_TENANT.to_owned());
+        }
     }
 
     pub fn attach(&mut self, uid: &str, ips: &[IpAddr]) -> Result<(), NetworkError> {

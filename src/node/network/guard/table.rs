@@ -2,8 +2,11 @@
 
 use super::render::{CONNECTION_LIMIT, Desired, Layout, RATE_LIMIT};
 use crate::interface::{IpFamily, NetworkError};
-use crate::nft::{Expr, Family, NftError, NftSocket, Op};
+use crate::nft::{Attrs, Expr, Family, NftError, NftSocket, Op};
 use std::collections::BTreeMap;
+
+/// `NFNL_SUBSYS_NFTABLES << 8 | NFT_MSG_GETRULE`.
+const GET_RULES: u16 = (10 << 8) | 7;
 
 pub struct GuardTable {
     name: String,
@@ -16,6 +19,25 @@ pub struct GuardTable {
 impl GuardTable {
     pub fn new(name: String, socket: NftSocket) -> Self {
         Self { name, socket, installed: BTreeMap::new(), unsupported: None }
+    }
+
+    pub fn omit_limits(&mut self) {
+        self.unsupported = Some(vec![RATE_LIMIT, CONNECTION_LIMIT]);
+    }
+
+    /// Whether the kernel's table has a rule for this interface, which only those of tenants' pods have.
+    pub fn restricts(&mut self, interface: &str) -> Result<bool, NftError> {
+        let mut attrs = Attrs::default();
+        attrs.text(1, &self.name);
+
+        let mut is_named = false;
+        let listed = self.socket.dump(Family::Ip, GET_RULES, &attrs, "list rules", |_, rule| {
+            is_named |= rule.windows(interface.len()).any(|bytes| bytes == interface.as_bytes());
+        });
+        match listed {
+            Err(error) if error.errno() != Some(libc::ENOENT) => Err(error),
+            _ => Ok(is_named),
+        }
     }
 
     /// Makes the next [`Self::sync`] rebuild the table.

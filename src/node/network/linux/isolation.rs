@@ -1,10 +1,32 @@
 //! Applies NetworkPolicy isolation to a pod from before its interface is created until after it is removed.
 
-use super::LinuxNetwork;
+use super::{LinuxConfig, LinuxNetwork};
+use crate::dns::table_owner;
 use crate::interface::{ClusterHosts, NetworkError};
-use crate::policy::PolicyTables;
+use crate::links::Namespace;
+use crate::policy::{OwnedTables, PolicyTables};
+use std::io;
 use std::net::IpAddr;
+use std::os::fd::OwnedFd;
 use std::sync::Arc;
+
+/// Opens the tables that outlast a reload of the host's firewall, with the descriptor that the resolver is to hold.
+pub(super) async fn open_owned_tables(
+    config: &LinuxConfig,
+    namespace: &Namespace,
+) -> Result<(OwnedTables, OwnedFd), NetworkError> {
+    let inherited = table_owner::retrieve(config.resolver.directory.clone()).await;
+
+    let table = config.table.clone();
+    let prefix = config.prefix.clone();
+    let open = move || {
+        let failed = |error: io::Error| NetworkError::kernel("open the socket that owns nftables tables", error);
+        let tables = OwnedTables::open(&table, &prefix, inherited).map_err(failed)?;
+        let descriptor = tables.descriptor().map_err(failed)?;
+        Ok((tables, descriptor))
+    };
+    namespace.run(open).await
+}
 
 impl LinuxNetwork {
     /// Updates everything that depends on the hosts. A failure of one part does not stop the others.
@@ -14,7 +36,7 @@ impl LinuxNetwork {
 
         let mut pods = self.pods.lock().await;
         pods.hosts = Arc::clone(&hosts);
-        let guarded = self.with_policies(move |tables| tables.guard.set_hosts(hosts)).await;
+        let guarded = self.with_policies(move |tables| tables.set_hosts(&hosts)).await;
 
         if let Some(uplink) = &pods.uplink {
             pods.sync_blackholes(&uplink.families).await?;
@@ -52,7 +74,7 @@ impl LinuxNetwork {
         let finished = tokio::task::spawn_blocking(move || (work(&mut tables), tables)).await;
         let (result, tables) = finished.map_err(|error| NetworkError::kernel("update the network policies", error))?;
 
-        self.resolver.set_tenants(tables.guard.tenant_addresses());
+        self.resolver.set_tenants(tables.tenant_addresses());
 
         result
     }

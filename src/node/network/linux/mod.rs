@@ -129,16 +129,20 @@ impl LinuxNetwork {
             return Err(NetworkError::Invalid("the nf_tables table's name must have 1 to 64 characters".to_owned()));
         }
 
-        let namespace = Namespace::new(config.netns);
+        let namespace = Namespace::new(config.netns.clone());
         let host = RouteConn::open(&namespace).await?;
         let open_sockets = || Ok(TableSockets::open().map_err(MissingFeature::NetfilterNetlink)?);
         let TableSockets { services, policies, federation, guard } = namespace.run(open_sockets).await?;
 
-        let nftables = services.iter().chain(&policies).chain([&federation, &guard]).map(NftSocket::port).collect();
+        let (owned, table_owner) = isolation::open_owned_tables(&config, &namespace).await?;
+
+        let sockets = services.iter().chain(&policies).chain([&federation, &guard]);
+        let nftables = sockets.map(NftSocket::port).chain([owned.port()]).collect();
         let own_ports = OwnPorts { routes: host.port(), nftables };
         let tables = ServiceTables::new(&config.table, &config.prefix, services);
         let policy_tables = format!("{}-policies-", config.table);
-        let policies = PolicyTables::new(&policy_tables, policies, Guard::new(&config.table, &config.prefix, guard));
+        let guard = Guard::new(&config.table, &config.prefix, guard);
+        let policies = PolicyTables::new(&policy_tables, policies, guard, owned);
         let monitor = Monitor::start(&namespace, config.table.clone(), policy_tables, own_ports).await?;
         let (health, remote_health) = watch::channel(RemoteHealth::default());
         let federation = FederationTunnel::new(TunnelRules::new(&config.table, &config.prefix, federation), health);
@@ -149,7 +153,7 @@ impl LinuxNetwork {
             pods: Mutex::new(PodNetworkState::new(host, config.key_file, federation)),
             tables: Arc::new(Mutex::new(tables)),
             policies: Arc::new(Mutex::new(policies)),
-            resolver: Resolver::new(config.resolver, namespace.clone()),
+            resolver: Resolver::new(config.resolver, namespace.clone(), table_owner),
             verified_chains: Mutex::default(),
             monitor,
             remote_health,

@@ -6,8 +6,10 @@ use crate::nft::attr::{Attrs, attribute};
 use crate::nft::error::NftError;
 use crate::nft::op::{Message, Op};
 use netlink_sys::{Socket, SocketAddr, protocols::NETLINK_NETFILTER};
+use nix::fcntl::OFlag;
 use nix::sys::socket::{setsockopt, sockopt};
 use std::io;
+use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd};
 use std::time::Duration;
 
 const REQUEST: u16 = 0x1;
@@ -46,6 +48,14 @@ pub struct NftSocket {
     port: u32,
     sequence: u32,
     send_buffer: usize,
+    /// [`Op::AddTable`] creates owned tables.
+    owns_tables: bool,
+}
+
+impl AsFd for NftSocket {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.socket.as_fd()
+    }
 }
 
 /// One received message.
@@ -67,7 +77,19 @@ impl NftSocket {
         socket.set_cap_ack(true).ok();
         setsockopt(&socket, sockopt::RcvBufForce, &(4 << 20)).ok();
         socket2::SockRef::from(&socket).set_read_timeout(Some(Duration::from_secs(10)))?;
-        Ok(Self { socket, port, sequence: 0, send_buffer: 0 })
+        Ok(Self { socket, port, sequence: 0, send_buffer: 0, owns_tables: false })
+    }
+
+    /// Another handle to an opened socket, which becomes the owner of every table that it creates. Only one handle may
+    /// be in use at a time, because they receive each other's responses.
+    pub fn table_owner(opened: BorrowedFd<'_>) -> io::Result<Self> {
+        // `Socket` has no safe conversion from a descriptor, so the descriptor of a new one is replaced.
+        let socket = Socket::new(NETLINK_NETFILTER)?;
+        nix::unistd::dup3(opened.as_raw_fd(), socket.as_raw_fd(), OFlag::O_CLOEXEC)?;
+
+        let mut address = SocketAddr::new(0, 0);
+        socket.get_address(&mut address)?;
+        Ok(Self { socket, port: address.port_number(), sequence: 0, send_buffer: 0, owns_tables: true })
     }
 
     /// The netlink port ID, which notifications of this socket's changes carry.
@@ -80,8 +102,12 @@ impl NftSocket {
     /// # Errors
     /// The kernel's first error, with the operation that caused it.
     pub fn commit(&mut self, family: Family, table: &str, ops: &[Op]) -> Result<(), NftError> {
+        let encode = |op: &Op| match op {
+            Op::AddTable if self.owns_tables => Op::AddOwnedTable.messages(table),
+            op => op.messages(table),
+        };
         let messages: Vec<(usize, Message)> =
-            ops.iter().enumerate().flat_map(|(i, op)| op.messages(table).into_iter().map(move |m| (i, m))).collect();
+            ops.iter().enumerate().flat_map(|(i, op)| encode(op).into_iter().map(move |m| (i, m))).collect();
         let Some(last) = messages.len().checked_sub(1) else {
             return Ok(());
         };
@@ -169,7 +195,8 @@ impl NftSocket {
     fn send(&mut self, buffer: &[u8]) -> Result<(), NftError> {
         self.drain();
         let needed = buffer.len() + 64 * 1024;
-        if needed > self.send_buffer {
+        // Another handle to the socket may have set a smaller size.
+        if needed > self.send_buffer || self.owns_tables {
             // A batch is one datagram, and the default limit is about 200 KiB.
             let sent = setsockopt(&self.socket, sockopt::SndBufForce, &needed)
                 .or_else(|_| setsockopt(&self.socket, sockopt::SndBuf, &needed));

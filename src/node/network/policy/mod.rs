@@ -7,6 +7,7 @@
 
 mod encode;
 mod model;
+mod owned;
 mod ranges;
 mod render;
 #[cfg(any(test, feature = "testing"))]
@@ -16,6 +17,7 @@ mod table;
 mod tables;
 
 pub use encode::interval_elements;
+pub use owned::OwnedTables;
 pub use ranges::{block_ranges, merge};
 #[cfg(any(test, feature = "testing"))]
 pub use simulator::{Connection, PolicySimulator};

@@ -222,7 +222,7 @@ fn postrouting(config: &FamilyConfig) -> Vec<Rule> {
 
 /// A pod may not send from another's address. The interface's `rp_filter` is not enough: the kernel uses the higher of that and
 /// `conf/all/rp_filter`, which distributions set to 2 (loose).
-fn drop_spoofed_sources(pod_prefix: &str) -> Rule {
+pub fn drop_spoofed_sources(pod_prefix: &str) -> Rule {
     vec![
         Expr::Meta { dreg: reg(0), key: MetaKey::InName },
         Expr::Cmp { sreg: reg(0), equal: true, data: pod_prefix.as_bytes().to_vec() },

@@ -23,7 +23,7 @@ mod vxlan_guard;
 
 pub use encode::protocol_number;
 pub use family_config::FamilyConfig;
-pub use layout::reject;
+pub use layout::{drop_spoofed_sources, reject};
 pub use tables::ServiceTables;
 
 #[cfg(test)]

@@ -217,3 +217,21 @@ async fn blackholes_from_the_boot_last_until_raftsman_sets_its_own() {
     boot::add_blackholes(&config("10.89.0.21", "host-gw"), netns()).await.unwrap();
     assert_eq!(routed(), [true, false], "a running host's routes stay as they are");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tenant_whose_pod_object_is_lost_stays_restricted_after_a_restart() {
+    let mut lab = Lab::new(1).await;
+    let tenant = lab.pod(0, "tenant").await;
+    let other = lab.pod(0, "other").await;
+    tcp_server(&lab.hosts[0].netns, "host", 8080);
+    set_tenants(&lab, &[&tenant]).await;
+
+    for _ in 0..2 {
+        lab.hosts[0].restart().await;
+        lab.hosts[0].configure_network().await;
+        set_tenants(&lab, &[]).await;
+
+        assert_eq!(try_probe(&tenant.netns, "10.89.0.21:8080").unwrap_err().kind(), ErrorKind::ConnectionRefused);
+        probe(&other.netns, "10.89.0.21:8080");
+    }
+}

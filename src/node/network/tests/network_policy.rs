@@ -349,3 +349,60 @@ async fn loads_and_updates_a_thousand_policies() {
     assert!(reaches());
     assert!(fastest < Duration::from_millis(20), "{fastest:?}: the update is not incremental");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_flushed_ruleset_opens_nothing_and_later_agents_update_the_rules() {
+    let mut lab = Lab::dual(1).await;
+    let web = lab.pod(0, "web").await;
+    let friend = lab.pod(0, "friend").await;
+    let tenant = lab.pod(0, "tenant").await;
+    tcp_server(&web.netns, "web", 8080);
+    tcp_server(&lab.hosts[0].netns, "host", 8080);
+
+    let allowing = |client: &Pod| {
+        let ingress = Some(vec![allow_rule(vec![pods("clients")], Ports::All)]);
+        let pods = vec![
+            isolated(&web, &Isolation { ingress, ..Isolation::default() }),
+            isolated(&tenant, &Isolation { tenant: Some("team".to_owned()), ..Isolation::default() }),
+        ];
+        PolicyUpdate { is_full: true, addresses: vec![set("clients", &[client], None)], pods }
+    };
+    let reaches_web = |client: &Pod| -> Vec<bool> {
+        ips(&web)
+            .into_iter()
+            .map(|ip| try_probe(&client.netns, &SocketAddr::new(ip, 8080).to_string()).is_ok())
+            .collect()
+    };
+    lab.hosts[0].network.set_policies(allowing(&friend)).await.unwrap();
+
+    // The new agent has not configured anything, so the rules are those of one that has exited.
+    lab.hosts[0].restart().await;
+    let Some(flushed) = lab.hosts[0].netns.run(|| run_optional_tool("nft", &["flush", "ruleset"])) else { return };
+    assert!(flushed.status.success(), "{flushed:?}");
+
+    assert_eq!(reaches_web(&friend), [true, true]);
+    assert_eq!(reaches_web(&tenant), [false, false]);
+    probe(&friend.netns, "10.89.0.21:8080");
+    try_probe(&tenant.netns, "10.89.0.21:8080").unwrap_err();
+    assert!(nft(&lab.hosts[0]).unwrap().contains("table ip6 raftsman-owned-sources"));
+
+    lab.hosts[0].configure_network().await;
+    lab.hosts[0].network.set_policies(allowing(&tenant)).await.unwrap();
+    assert_eq!(reaches_web(&tenant), [true, true]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn policies_outlive_the_resolver() {
+    let mut lab = Lab::new(1).await;
+    let web = lab.pod(0, "web").await;
+    let client = lab.pod(0, "client").await;
+    tcp_server(&web.netns, "web", 8080);
+
+    let pods = vec![isolated(&web, &Isolation { ingress: Some(Vec::new()), ..Isolation::default() })];
+    lab.hosts[0].network.set_policies(PolicyUpdate { is_full: true, pods, addresses: Vec::new() }).await.unwrap();
+
+    lab.hosts[0].restart().await;
+    lab.hosts[0].resolver().stop().await;
+    lab.hosts[0].restart().await;
+    try_probe(&client.netns, &format!("{}:8080", web.ip)).unwrap_err();
+}
