@@ -8,7 +8,7 @@ use crate::supervisor::output::Output;
 use crate::supervisor::parent_death::ParentDeathSignal;
 use crate::supervisor::protocol::{ContainerState, Privileges, ProcessId, SECCOMP_FILE, StartContainer};
 use crate::supervisor::userns::UserNamespace;
-use crate::supervisor::{capability, overlay, propagation, record, seccomp, working_dir};
+use crate::supervisor::{capability, keyring, overlay, propagation, record, seccomp, working_dir};
 use libcontainer::container::builder::ContainerBuilder;
 use libcontainer::syscall::syscall::SyscallType;
 use raftsman_sys as sys;
@@ -118,6 +118,8 @@ fn run(
     let owner = StreamOwner { uid: start.uid, gid: start.gid };
     let executor = new_executor(directory, &start.privileges, &start.cwd, start.oom_score_adj, owner, &report)?;
     let executor = PodExecutor { is_init: true, ..executor };
+
+    keyring::join_new_session()?;
 
     let [stdin, stdout, stderr] = stdio;
     let built = ContainerBuilder::new(start.id.clone(), SyscallType::default())

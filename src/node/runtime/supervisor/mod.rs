@@ -17,6 +17,7 @@ mod exec;
 mod executor;
 pub(crate) mod fence;
 mod guard;
+mod keyring;
 mod log;
 mod namespaces;
 pub(crate) mod nursery;

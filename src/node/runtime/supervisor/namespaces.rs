@@ -29,6 +29,8 @@ pub(crate) fn enter(directory: &Path, boot: &BootConfig) -> io::Result<Sandbox> 
     let _ = nix::unistd::setsid();
     nix::unistd::setgroups(&[])?;
     sys::become_subreaper()?;
+    // For the pause process, which the pod's containers can see.
+    super::keyring::join_new_session()?;
 
     // The OOM killer should prefer containers. This fails without CAP_SYS_RESOURCE.
     let _ = fs::write("/proc/self/oom_score_adj", "-999");
