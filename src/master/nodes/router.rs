@@ -5,12 +5,13 @@ use crate::policies::{Policies, PolicyUpdates};
 use crate::shared::{BATCHED, SharedObjects};
 use parking_lot::Mutex;
 use raftsman_api::volumes::VOLUME_NODE_INDEX;
+use raftsman_state::level::{LEVEL, cluster_level};
 use raftsman_state::store::Store;
 use raftsman_state::{Change, Key, Resource, View};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, Semaphore, watch};
 
 /// Sentinel revision: no change is pending.
 const NO_CHANGE: u64 = u64::MAX;
@@ -28,6 +29,8 @@ pub struct Router {
     pub(crate) registration_permits: Semaphore,
     /// Held while the NetworkPolicy index is built.
     policy_indexing: tokio::sync::Mutex<()>,
+    /// The cluster level.
+    pub(crate) level: watch::Sender<u32>,
 }
 
 impl Default for Router {
@@ -38,6 +41,7 @@ impl Default for Router {
             sync_permits: Semaphore::new(MAX_CONCURRENT_SYNCS),
             registration_permits: Semaphore::new(MAX_CONCURRENT_REGISTRATIONS),
             policy_indexing: tokio::sync::Mutex::default(),
+            level: watch::Sender::default(),
         }
     }
 }
@@ -137,6 +141,7 @@ impl Router {
                 let view = store.view();
                 self.index_policies(&view).await;
                 self.apply_changes(&view);
+                self.publish_level(&view);
                 drop(view);
                 if revisions.changed().await.is_err() {
                     return;
@@ -165,6 +170,11 @@ impl Router {
                 self.routes.lock().policies.install(indexed);
             }
         }
+    }
+
+    fn publish_level(&self, view: &View) {
+        // At this binary's level it can rise no further, which saves reading it for each revision.
+        self.level.send_if_modified(|level| *level < LEVEL && std::mem::replace(level, cluster_level(view)) != *level);
     }
 
     fn apply_changes(&self, view: &View) {

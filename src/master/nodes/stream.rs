@@ -9,8 +9,9 @@ use crate::shared::{Lagged, Subscription};
 use crate::{NodeStreams, Router};
 use raftsman_proto::v1::master_message::Message as Down;
 use raftsman_proto::v1::node_message::Message as Up;
-use raftsman_proto::v1::{Answer, MasterList, MasterMessage, NodeMessage, PoliciesFollow, Welcome};
+use raftsman_proto::v1::{Answer, ClusterLevel, MasterList, MasterMessage, NodeMessage, PoliciesFollow, Welcome};
 use raftsman_state::View;
+use raftsman_state::level::cluster_level;
 use raftsman_state::store::{Members, Store};
 use raftsman_store::is_tiebreaker;
 use raftsman_util::panic_guard;
@@ -97,10 +98,13 @@ async fn send_state(
     let mut route = router.join(feed.node(), u64::MAX).with_policies();
     let mut shared = router.shared.subscribe();
 
+    let mut level = router.level.subscribe();
     let mut health = store.health();
     let welcome = welcome(&store.view(), &masters.borrow_and_update());
     let policies_follow = MasterMessage { message: Some(Down::PoliciesFollow(PoliciesFollow {})) };
-    if !send_all(out, vec![welcome, policies_follow]).await {
+    let mut greeting = vec![welcome, policies_follow];
+    greeting.extend(level_message(cluster_level(&store.view())));
+    if !send_all(out, greeting).await {
         return closed();
     }
 
@@ -122,6 +126,10 @@ async fn send_state(
             Ok(()) = masters.changed() => {
                 let list = Down::Masters(master_list(&masters.borrow_and_update()));
                 messages = vec![MasterMessage { message: Some(list) }];
+                continue;
+            }
+            Ok(()) = level.changed() => {
+                messages = level_message(*level.borrow_and_update()).into_iter().collect();
                 continue;
             }
             unchanged = route.wait_for_change() => Some(unchanged),
@@ -232,6 +240,11 @@ pub(crate) fn welcome(view: &View, members: &Members) -> MasterMessage {
     let welcome = Welcome { epoch: view.epoch(), masters, voters, origin: super::lineage::origin(view) };
 
     MasterMessage { message: Some(Down::Welcome(welcome)) }
+}
+
+/// `None` until a leader has set the level.
+fn level_message(level: u32) -> Option<MasterMessage> {
+    (level > 0).then_some(MasterMessage { message: Some(Down::ClusterLevel(ClusterLevel { level })) })
 }
 
 fn master_list(members: &Members) -> MasterList {
@@ -479,6 +492,26 @@ mod tests {
         assert!(futures::poll!(&mut waiting).is_pending());
         router.registration_permits.add_permits(1);
         assert!(waiting.await.is_some());
+    }
+
+    #[tokio::test]
+    async fn nodes_learn_the_level_when_it_rises_and_before_their_first_sync() {
+        let store = Arc::new(MemoryStore::default());
+        let router = Arc::new(Router::default());
+        let is_level = |message: MasterMessage| message == level_message(5).unwrap();
+
+        let mut connected = serve(&store, &router, Feed::new("n1"));
+        next_sync(&mut connected).await;
+
+        let key = Key::new(&Resource::from(raftsman_state::level::CLUSTER), "", "level");
+        let raise = Op::Put { key, meta: Arc::default(), body: Body::plain(r#"{"level": 5}"#) };
+        store.propose(Txn { ops: vec![raise], ..Txn::default() }).await.unwrap();
+        while !is_level(connected.recv().await.unwrap().unwrap()) {}
+
+        let mut later = serve(&store, &router, Feed::new("n2"));
+        assert!(matches!(later.recv().await.unwrap().unwrap().message, Some(Down::Welcome(_))));
+        assert!(matches!(later.recv().await.unwrap().unwrap().message, Some(Down::PoliciesFollow(_))));
+        assert!(is_level(later.recv().await.unwrap().unwrap()));
     }
 
     #[tokio::test]

@@ -10,6 +10,7 @@
 
 mod agent;
 mod conn_sync;
+mod encryption;
 mod error;
 mod events;
 mod eviction;

@@ -268,7 +268,10 @@ spec: {{ minAvailable: 3, selector: {{ matchLabels: {{ app: web }} }} }}
         let token_keys = |number| self.machines.on(number, "sha256sum </etc/raftsman/pki/sa.key");
         ensure!(token_keys(4)? == token_keys(1)?, "the new master has other service account keys");
         ensure_contains(&self.machines.on(5, "cat /etc/raftsman/config.yaml")?, &["name: m4"])?;
-        ensure!(self.machines.on(5, "cd /etc/raftsman/pki; ls *.key*")? == "host.key\n", "a node has CA keys");
+        ensure!(
+            self.machines.on(5, "cd /etc/raftsman/pki; ls *.key* | grep -vx secrets.key")? == "host.key\n",
+            "a node has CA keys"
+        );
 
         self.load_image()
     }

@@ -1,5 +1,6 @@
 //! The parts of the node from which each pod worker is built.
 
+use crate::encryption::SecretCipher;
 use crate::fencing::{LeaseEpochs, NodeFencing};
 use crate::images::PodImages;
 use crate::logs::LogDrain;
@@ -34,6 +35,7 @@ pub struct WorkerContext {
     /// Reports to send to the masters.
     pub outbox: Arc<Outbox>,
     pub tokens: Arc<TokenClient>,
+    pub cipher: Arc<SecretCipher>,
 
     pub pods: Arc<dyn Pods>,
     /// Has [`MAX_CONCURRENT_RUNTIME_OPS`] permits.

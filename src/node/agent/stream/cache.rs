@@ -1,8 +1,9 @@
-//! On-disk cache of the desired state, so that the agent can start without masters. Secrets are readable only by root.
+//! On-disk cache of the desired state, so that the agent can start without masters. Secrets are encrypted.
 //!
 //! Each object is one file, replaced atomically by a single writer thread. A lost file is harmless: the next full sync
 //! restores it.
 
+use crate::encryption::{ENCRYPTION_LEVEL, SecretCipher};
 use crate::error::AgentError;
 use bytes::Bytes;
 use raftsman_node_objects::cache::Name;
@@ -12,7 +13,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 use tokio::sync::oneshot;
 
 /// The persisted position of the stream.
@@ -35,6 +36,9 @@ pub struct Position {
 
 enum Command {
     Put(PathBuf, Bytes),
+    PutSecret(PathBuf, Bytes, Arc<SecretCipher>),
+    /// Encrypts the Secrets in this directory that were stored before encryption began.
+    EncryptSecrets(PathBuf, Arc<SecretCipher>),
     Remove(PathBuf),
     Flush(oneshot::Sender<()>),
 }
@@ -43,6 +47,7 @@ enum Command {
 pub struct Cache {
     dir: PathBuf,
     commands: mpsc::Sender<Command>,
+    cipher: Arc<SecretCipher>,
 }
 
 pub struct CachedObject {
@@ -53,6 +58,7 @@ pub struct CachedObject {
 
 const POSITION_FILE: &str = "position.json";
 const NO_NAMESPACE: &str = "_";
+const SECRETS: &str = "secrets";
 
 fn create_private_dir(dir: &Path) -> std::io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)
@@ -83,6 +89,11 @@ fn run_writer(commands: &mpsc::Receiver<Command>) {
 fn execute(command: Command) -> Result<(), (PathBuf, std::io::Error)> {
     match command {
         Command::Put(path, bytes) => write_entry(&path, &bytes).map_err(|error| (path, error)),
+        Command::PutSecret(path, json, cipher) => write_secret(&path, &json, &cipher).map_err(|error| (path, error)),
+        Command::EncryptSecrets(dir, cipher) => {
+            encrypt_secrets(&dir, &cipher);
+            Ok(())
+        }
         Command::Remove(path) => match fs::remove_file(&path) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err((path, error)),
             _ => Ok(()),
@@ -105,7 +116,24 @@ impl Cache {
         let (commands, receiver) = mpsc::channel();
         let spawned = std::thread::Builder::new().name("desired-state".to_owned()).spawn(move || run_writer(&receiver));
         spawned.map_err(|error| AgentError::file(&dir, error))?;
-        Ok(Self { dir, commands })
+        Ok(Self { dir, commands, cipher: Arc::default() })
+    }
+
+    /// Uses the node's key, instead of one that ends with this process.
+    pub fn with_cipher(self, cipher: Arc<SecretCipher>) -> Self {
+        Self { cipher, ..self }
+    }
+
+    pub fn cipher(&self) -> &Arc<SecretCipher> {
+        &self.cipher
+    }
+
+    /// Begins to encrypt Secrets if the level allows it, including those that are already stored.
+    pub fn set_cluster_level(&self, level: u32) {
+        if level >= ENCRYPTION_LEVEL {
+            self.cipher.enable();
+            self.send(Command::EncryptSecrets(self.dir.join(SECRETS), Arc::clone(&self.cipher)));
+        }
     }
 
     fn path(&self, resource: &str, name: &Name) -> PathBuf {
@@ -120,6 +148,9 @@ impl Cache {
     }
 
     pub fn put(&self, resource: &str, name: &Name, json: Bytes) {
+        if resource == SECRETS {
+            return self.send(Command::PutSecret(self.path(resource, name), json, Arc::clone(&self.cipher)));
+        }
         self.send(Command::Put(self.path(resource, name), json));
     }
 
@@ -154,7 +185,7 @@ impl Cache {
                         continue;
                     }
 
-                    let Ok(json) = fs::read(&object) else {
+                    let Ok(json) = self.cipher.read(&object) else {
                         continue;
                     };
                     let namespace = file_name(&namespace);
@@ -174,6 +205,19 @@ impl Cache {
 
 fn entries(dir: &Path) -> Vec<PathBuf> {
     fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path()).collect()
+}
+
+fn write_secret(path: &Path, json: &[u8], cipher: &SecretCipher) -> std::io::Result<()> {
+    write_entry(path, &cipher.encrypt(json)?)
+}
+
+/// Goes on after a failure, so that one file leaves no other unencrypted.
+fn encrypt_secrets(dir: &Path, cipher: &SecretCipher) {
+    for path in entries(dir).iter().flat_map(|namespace| entries(namespace)) {
+        if let Err(error) = cipher.encrypt_file(&path) {
+            tracing::warn!(path = %path.display(), %error, "failed to encrypt a cached Secret");
+        }
+    }
 }
 
 fn file_name(path: &Path) -> String {

@@ -61,7 +61,7 @@ pub struct DesiredState {
     /// The messages that a master may name by digest. They are applied again as if it had sent them.
     pub(super) held: HeldObjects<Put>,
     objects: Arc<RwLock<ObjectCache>>,
-    cache: Cache,
+    pub(super) cache: Cache,
     position: Position,
     saved_revision: u64,
     known: BTreeSet<Key>,
@@ -463,6 +463,10 @@ impl DesiredState {
             self.saved_revision = self.position.revision;
             self.cache.save_position(&self.position);
         }
+    }
+
+    pub fn cipher(&self) -> Arc<crate::encryption::SecretCipher> {
+        Arc::clone(self.cache.cipher())
     }
 
     /// Waits until all cache writes have finished.

@@ -222,6 +222,7 @@ async fn handle_message(
             desired.notify_masters_changed();
         }
         FromMaster::PoliciesFollow(_) => {}
+        FromMaster::ClusterLevel(cluster) => desired.cache.set_cluster_level(cluster.level),
         FromMaster::HeartbeatAck(ack) => {
             let Some(sent) = heartbeats.acknowledge(ack.sequence) else { return Ok(()) };
             heartbeats.set_interval(context.lease.heartbeat_acknowledged(sent.boottime, &ack));

@@ -9,4 +9,5 @@ mod pod;
 mod tests;
 
 pub use client::TokenClient;
+pub use files::saved_token_files;
 pub use pod::PodTokens;

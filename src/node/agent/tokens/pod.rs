@@ -3,6 +3,7 @@
 use super::TokenClient;
 use super::files::TokenFiles;
 use super::key::PodKey;
+use crate::encryption::SecretCipher;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Pod, PodCertificateProjection, VolumeProjection};
 use parking_lot::Mutex;
@@ -21,6 +22,7 @@ const MAX_JITTER: Duration = Duration::from_secs(10);
 /// Caches and refreshes the credentials in a pod's volumes.
 pub struct PodTokens {
     client: Arc<TokenClient>,
+    cipher: Arc<SecretCipher>,
     issued: Mutex<IssuedCredentials>,
     /// Tokens needed in addition to those in projected volumes.
     extra_requests: Mutex<BTreeSet<TokenRequest>>,
@@ -51,9 +53,10 @@ fn token_files(pod: &Pod, dir: &Path) -> BTreeMap<TokenRequest, TokenFiles> {
 }
 
 impl PodTokens {
-    pub fn new(client: Arc<TokenClient>) -> Self {
+    pub fn new(client: Arc<TokenClient>, cipher: Arc<SecretCipher>) -> Self {
         Self {
             client,
+            cipher,
             issued: Mutex::default(),
             extra_requests: Mutex::default(),
             pending_keys: Default::default(),
@@ -80,7 +83,7 @@ impl PodTokens {
         for request in requests {
             let files = projected.get(&request);
             let cached = self.issued.lock().tokens.get(&request).cloned().and_then(Result::ok);
-            let current = cached.clone().or_else(|| files?.read());
+            let current = cached.clone().or_else(|| files?.read(&self.cipher));
             let token = match current {
                 Some(current) if !until(current.refresh_at(), now).is_zero() => Ok(current),
                 current => match self.client.fetch(pod, &request).await {
@@ -93,7 +96,7 @@ impl PodTokens {
                 && let Ok(token) = &token
                 && cached.as_ref() != Some(token)
             {
-                files.save(token.clone()).await;
+                files.save(token.clone(), Arc::clone(&self.cipher)).await;
             }
             self.issued.lock().tokens.insert(request, token);
         }

@@ -1,4 +1,5 @@
-use super::{PodTokens, TokenClient};
+use super::{PodTokens, TokenClient, saved_token_files};
+use crate::encryption::SecretCipher;
 use crate::stream::Identity;
 use crate::testing::{Cluster, FakeMaster, TestPki};
 use base64::Engine as _;
@@ -22,7 +23,7 @@ async fn keeps_certificate_until_next_is_issued_for_new_key() {
     let masters = Arc::new(RwLock::new(vec![master.address.to_string()]));
     let client =
         TokenClient::new(Identity::load(dir.path()).unwrap(), "id".into(), "n1".into(), masters, Arc::default());
-    let tokens = PodTokens::new(Arc::new(client));
+    let tokens = PodTokens::new(Arc::new(client), Arc::default());
     let source = json!({"signerName": "example.org/pods", "keyType": "ED25519", "credentialBundlePath": "bundle"});
     let volume = json!({"name": "v", "projected": {"sources": [{"podCertificate": source}]}});
     let pod: Pod = serde_json::from_value(json!({"spec": {"containers": [], "volumes": [volume]}})).unwrap();
@@ -67,11 +68,13 @@ async fn token_survives_a_boot_without_masters() {
     let volume = json!({"name": "v", "projected": {"sources": [{"serviceAccountToken": {"path": "token"}}]}});
     let pod: Pod = serde_json::from_value(json!({"spec": {"containers": [], "volumes": [volume]}})).unwrap();
     let pod_dir = dir.path().join("new-pod");
+    let cipher = Arc::new(SecretCipher::default());
+    cipher.enable();
     let token_after_boot = async |masters: Vec<String>| {
         let identity = Identity::load(dir.path()).unwrap();
         let masters = Arc::new(RwLock::new(masters));
         let client = TokenClient::new(identity, "id".into(), "n1".into(), masters, Arc::default());
-        let tokens = PodTokens::new(Arc::new(client));
+        let tokens = PodTokens::new(Arc::new(client), Arc::clone(&cipher));
 
         let mut issued = tokens.refresh(&pod, &pod_dir, Timestamp::from_second(3000).unwrap()).await;
         issued.tokens.pop_first().unwrap().1
@@ -83,4 +86,7 @@ async fn token_survives_a_boot_without_masters() {
 
     let saved = std::fs::metadata(pod_dir.join("volumes/.token-v-0")).unwrap();
     assert_eq!(saved.permissions().mode() & 0o777, 0o600);
+
+    let [saved] = &saved_token_files(&pod_dir)[..] else { panic!("not exactly one token was saved") };
+    assert!(SecretCipher::is_encrypted(&std::fs::read(saved).unwrap()));
 }

@@ -51,6 +51,10 @@ pub trait Pods: Send + Sync + 'static {
 
     async fn pod(&self, uid: &str) -> Result<PodStatus, RuntimeError>;
 
+    /// Keeps containers' commands and environments, which may hold Secrets, off the disk. Those of existing containers
+    /// follow in the background. An agent of release 0.2.0 cannot manage the pods afterwards.
+    fn keep_specs_in_memory(&self) -> Result<(), RuntimeError>;
+
     /// Creates the pod sandbox: cgroup, namespaces and supervisor. Returns once the network namespace can be entered.
     async fn create_pod(&self, spec: &PodSpec) -> Result<PodStatus, RuntimeError>;
 

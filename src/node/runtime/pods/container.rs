@@ -7,9 +7,9 @@ use crate::pods::config::{PodPaths, is_safe_name};
 use crate::pods::local::Inner;
 use crate::pods::mount_guard::{self, MountGuard};
 use crate::pods::oci::{self, HostDevice, PidNamespace, SpecInputs};
-use crate::pods::status::{self, CONTAINER_FILE, ContainerRecord, PodRecord, StoredContainer};
+use crate::pods::status::{self, ContainerRecord, PodRecord, StoredContainer};
 use crate::pods::users::{self, Accounts, User};
-use crate::pods::{app_armor, id_ranges, log_paths, pipes, rootfs, seccomp, staging};
+use crate::pods::{app_armor, id_ranges, log_paths, pipes, rootfs, seccomp, spec_files, staging};
 use crate::supervisor::protocol::{MESSAGE_FILE, Reply, Request, STATE_FILE, StagedMount, StartContainer};
 use crate::supervisor::{record, rotated_path, stage};
 use raftsman_sys as sys;
@@ -91,6 +91,7 @@ fn prepare(inner: &Inner, uid: &str, spec: &ContainerSpec) -> Result<StartContai
         None => Err(RuntimeError::ImageAbsent(format!("{context}: image {} no longer exists", spec.image_id))),
     });
     if request.is_err() {
+        let _ = spec_files::remove(&paths, &id);
         let _ = fs::remove_dir_all(&directory);
         inner.images.release_lease(&directory);
     }
@@ -172,8 +173,7 @@ fn write_container_config(
 
     let written = create_message_file(&message)
         .and_then(|()| log_paths::link(&inner.config.log_dir, pod, &spec.name, spec.attempt, id))
-        .and_then(|()| record::write_volatile(&directory.join("config.json"), &config))
-        .and_then(|()| record::write(&directory.join(CONTAINER_FILE), &container));
+        .and_then(|()| spec_files::write(inner, &paths, &container, &config));
     written.map_err(io_error(&context))?;
 
     Ok(start_request(inner, container, layers, log, &pid_ns, staged))
@@ -350,6 +350,7 @@ async fn delete_container(inner: &Arc<Inner>, uid: &str, stored: &StoredContaine
     blocking(move || {
         let pod = status::read_record(&paths, &uid)?.spec;
         log_paths::unlink(&worker.config.log_dir, &pod, &container.spec.name, &container.id);
+        spec_files::remove(&paths, &container.id).map_err(io_error(&context))?;
         sys::remove_tree(&directory).map_err(io_error(&context))?;
         worker.images.release_lease(&directory);
         Ok(())

@@ -7,7 +7,7 @@ use crate::pods::io::{FdStream, copy_in, copy_out, pipe};
 use crate::pods::local::Inner;
 use crate::pods::status::{self, ContainerRecord, StoredContainer};
 use crate::pods::users::User;
-use crate::pods::{id_ranges, oci};
+use crate::pods::{id_ranges, oci, spec_files};
 use crate::supervisor::protocol::{Reply, Request, StartExec};
 use bytes::Bytes;
 use libcontainer::oci_spec::runtime::Process;
@@ -188,7 +188,7 @@ fn exec_process(
     }
 
     let no_new_privileges = record.spec.security.no_new_privileges && !record.spec.security.privileged;
-    let mut env = record.env.clone();
+    let mut env = spec_files::environment(&inner.config.pod(uid), record).map_err(io_error(context))?;
     if request.tty && !env.iter().any(|variable| variable.starts_with("TERM=")) {
         env.push("TERM=xterm".to_owned());
     }

@@ -12,7 +12,7 @@ use crate::pods::deleted_files::Scan;
 use crate::pods::nursery::Nursery;
 use crate::pods::pipes::Pipes;
 use crate::pods::status::StoredContainer;
-use crate::pods::{LeasePage, container, exec, logs, resize, sandbox, status, stop};
+use crate::pods::{LeasePage, container, exec, logs, resize, sandbox, spec_files, status, stop};
 use crate::stats::{Meter, Sample, Sampler};
 use crate::supervisor::protocol::Request;
 use bytes::Bytes;
@@ -25,6 +25,7 @@ use std::net::IpAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock, broadcast};
 use tokio::task::AbortHandle;
@@ -56,6 +57,8 @@ pub(crate) struct Inner {
     pub nursery: Nursery,
     /// Held from choosing a pod's ID range until it is recorded.
     pub id_allocation: Mutex<()>,
+    /// See [`Pods::keep_specs_in_memory`].
+    pub has_specs_in_memory: AtomicBool,
     sampler: Sampler,
     /// Cached mounts of other agents on this host, with the time of the scan.
     other_agent_mounts: Mutex<Option<(Instant, Vec<PathBuf>)>>,
@@ -176,6 +179,7 @@ impl LocalPods {
             pipes: Pipes::default(),
             nursery: Nursery::default(),
             id_allocation: Mutex::default(),
+            has_specs_in_memory: AtomicBool::new(false),
             sampler: Sampler::default(),
             other_agent_mounts: Mutex::default(),
         });
@@ -225,6 +229,10 @@ impl Pods for LocalPods {
         let name = name.to_owned();
 
         crate::images::blocking(move || status::pods_named(&inner.config, &inner.hierarchies, &namespace, &name)).await
+    }
+
+    fn keep_specs_in_memory(&self) -> Result<(), RuntimeError> {
+        spec_files::keep_in_memory(&self.inner)
     }
 
     async fn pod(&self, uid: &str) -> Result<PodStatus, RuntimeError> {

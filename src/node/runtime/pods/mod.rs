@@ -30,6 +30,7 @@ mod resize;
 mod rootfs;
 mod sandbox;
 mod seccomp;
+mod spec_files;
 mod staging;
 mod status;
 mod stop;

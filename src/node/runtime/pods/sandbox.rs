@@ -343,7 +343,7 @@ fn unmount(paths: &PodPaths) -> io::Result<()> {
     };
 
     let volumes = entries(&paths.file("volumes")).into_iter();
-    for mount_point in volumes.chain(entries(&paths.pins)).chain([paths.shm()]) {
+    for mount_point in volumes.chain(entries(&paths.pins)).chain([paths.shm(), super::spec_files::mount_point(paths)]) {
         let mut left = MAX_STACKED_MOUNTS;
         while sys::is_mount_point(&mount_point) {
             sys::detach(&mount_point)?;

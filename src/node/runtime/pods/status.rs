@@ -64,6 +64,7 @@ pub(crate) struct ContainerRecord {
     pub id: String,
     pub spec: ContainerSpec,
     pub user: UserRecord,
+    /// Empty, like the spec's command and environment, if these are [kept in memory](super::spec_files).
     pub env: Vec<String>,
     pub cwd: String,
     pub privileges: Privileges,

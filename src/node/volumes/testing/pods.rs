@@ -96,6 +96,10 @@ impl FakePods {
 
 #[async_trait]
 impl Pods for FakePods {
+    fn keep_specs_in_memory(&self) -> Result<(), RuntimeError> {
+        Ok(())
+    }
+
     async fn pods(&self) -> Result<Vec<PodStatus>, RuntimeError> {
         Ok(self.pods.lock().values().cloned().collect())
     }

@@ -55,6 +55,7 @@ impl Wiring {
             cache: Arc::clone(&self.cache),
             outbox: Arc::clone(&client.outbox),
             tokens: Arc::new(tokens),
+            cipher: client.desired.cipher(),
             pods: Arc::clone(&self.deps.pods),
             runtime_permits: Arc::new(Semaphore::new(MAX_CONCURRENT_RUNTIME_OPS)),
             images: Arc::new(images),

@@ -70,7 +70,7 @@ pub struct Volumes {
 
 impl Volumes {
     pub fn new(context: &WorkerContext, handle: &Arc<PodHandle>) -> Self {
-        let tokens = Arc::new(PodTokens::new(Arc::clone(&context.tokens)));
+        let tokens = Arc::new(PodTokens::new(Arc::clone(&context.tokens), Arc::clone(&context.cipher)));
 
         Self {
             handle: Arc::clone(handle),

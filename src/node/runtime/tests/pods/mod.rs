@@ -10,6 +10,7 @@ mod output;
 mod release;
 mod rootfs;
 mod seccomp;
+mod secrets;
 mod shared_pid;
 mod shutdown;
 mod streams;
