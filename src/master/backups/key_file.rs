@@ -5,11 +5,8 @@
 use crate::error::{FileError, KeyError};
 use raftsman_backup::{Keyring, Passphrase};
 use raftsman_config::HostConfig;
-use raftsman_master_base::DiskKeys;
-use raftsman_pki::write_private;
+use raftsman_master_base::{DiskKeys, write_key_file};
 use std::path::{Path, PathBuf};
-
-const KEY_FILE: &str = "backup.key";
 
 #[derive(Debug, Clone)]
 pub(crate) struct KeyFile {
@@ -19,8 +16,8 @@ pub(crate) struct KeyFile {
 
 impl KeyFile {
     pub(crate) fn new(config: &HostConfig) -> Self {
-        let disk_key = DiskKeys::from_config(config).into_path();
-        Self { path: disk_key.with_file_name(KEY_FILE), disk_key }
+        let disk_keys = DiskKeys::from_config(config);
+        Self { path: disk_keys.backup_key_path(), disk_key: disk_keys.into_path() }
     }
 
     /// Returns the key for a new backup, and saves it if it is new. Blocks.
@@ -32,7 +29,7 @@ impl KeyFile {
         let key = keyring.current().map_err(KeyError::Generate)?;
 
         if keyring != saved {
-            match write_private(&self.path, &keyring.to_text()) {
+            match write_key_file(&self.path, &keyring.to_text()) {
                 Ok(()) => {}
                 Err(error) if disk_keys.is_empty() => return Err(KeyError::SaveKeyFile(error)),
                 // The directory may be read-only. The key can be derived again.

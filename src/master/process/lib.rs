@@ -8,6 +8,7 @@
 //! `raftsman_master` selects all of them.
 
 mod error;
+mod key_migration;
 mod leader_service;
 mod leader_tasks;
 mod level;

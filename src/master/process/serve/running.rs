@@ -3,7 +3,7 @@
 use super::{KeyRotations, Master, VipTasks};
 use crate::store_config::own_level;
 use crate::tiebreaker::release_unused_code;
-use crate::{StopReason, level};
+use crate::{StopReason, key_migration, level};
 use raftsman_apiserver::ServerError;
 use raftsman_master_network::HostNetwork;
 use raftsman_master_nodes::HeartbeatRelay;
@@ -57,6 +57,7 @@ impl Running {
             never = restart_on_panic("store-quota", || master.monitor.run()) => match never {},
             never = restart_on_panic("host-network", || host_network.run()) => match never {},
             never = restart_on_panic("upgrade-window", watch_window) => match never {},
+            never = key_migration::run(config, &**store) => match never {},
             never = release_unused_code(config.tiebreaker, store.leadership()) => match never {},
             error = restart_on_panic("cluster-level", follow_level) => Some(StopReason::Level(error)),
         }

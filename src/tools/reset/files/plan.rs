@@ -6,7 +6,7 @@ use crate::mounts::Mounts;
 use raftsman_api::lineage::data_dir::{RECORD_FILE, STAMP_FILE};
 use raftsman_api::lineage::history::LINEAGE_FILE;
 use raftsman_cli::machine::{LocalClusterIdentity, real_path};
-use raftsman_config::lease_page_path;
+use raftsman_config::{NODE_SECRETS_KEY_FILE, key_dir_beside, lease_page_path};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -40,8 +40,17 @@ const KUBELET_ENTRIES: [&str; 6] =
 /// Files that a real kubelet writes into its directory, and raftsman does not.
 const KUBELET_MARKERS: [&str; 4] = ["cpu_manager_state", "memory_manager_state", "kubeadm-flags.env", "kubeconfig"];
 /// Each may also have a suffix, such as `.new`.
-const PKI_FILES: [&str; 8] =
-    [RECORD_FILE, "ca.crt", "ca.key", "sa.key", "host.crt", "host.key", "disk.key", "masters.json"];
+const PKI_FILES: [&str; 9] = [
+    RECORD_FILE,
+    NODE_SECRETS_KEY_FILE,
+    "ca.crt",
+    "ca.key",
+    "sa.key",
+    "host.crt",
+    "host.key",
+    "disk.key",
+    "masters.json",
+];
 /// Written beside the configuration by `raftsman deploy`.
 const DEPLOY_FILES: [&str; 4] = ["config.yaml.previous", ".config.yaml.new", ".deployed.json", ".deployed.service"];
 /// Left by an interrupted atomic write.
@@ -326,6 +335,20 @@ impl Planner<'_> {
             !path.is_dir() && (PKI_FILES.iter().any(is_variant) || name_of(path).starts_with(TEMP_PREFIX))
         };
         self.delete(entries(&self.host.pki_dir).into_iter().filter(is_key));
+
+        let key_dir = real_path(&key_dir_beside(&self.host.config.data_dir));
+        if key_dir.is_dir() {
+            self.delete(entries(&key_dir).into_iter().filter(is_key));
+            self.plan.directories.push(key_dir);
+        }
+
+        // Keys that have left dataDir are linked from pki.dir.
+        let FilePlan { kept, deleted, .. } = &mut self.plan;
+        kept.retain(|path, _| !deleted.contains(path));
+        let backup_key = self.host.pki_dir.join("backup.key");
+        if backup_key.is_symlink() {
+            self.keep(&backup_key, BACKUP_KEY);
+        }
     }
 
     fn configuration(&mut self) {

@@ -131,6 +131,23 @@ fn the_key_of_the_backups_is_kept_and_reported_wherever_it_is() {
 }
 
 #[test]
+fn keys_beside_the_data_dir_are_deleted_except_that_of_the_backups() {
+    let machine = Machine::new();
+    machine.create(&["raftsman/pki/host.key", "raftsman.keys/secrets.key"]);
+    for name in ["disk.key", "backup.key"] {
+        machine.create(&[&format!("raftsman.keys/{name}")]);
+        symlink(machine.path("raftsman.keys").join(name), machine.path("raftsman/pki").join(name)).unwrap();
+    }
+
+    let host = machine.host(json!({ "pki": { "dir": machine.path("raftsman/pki") } })).unwrap();
+    let plan = reset(&host, FileOptions::default());
+
+    let kept: Vec<_> = plan.kept.keys().cloned().collect();
+    assert_eq!(kept, ["raftsman/pki/backup.key", "raftsman.keys/backup.key"].map(|path| machine.path(path)));
+    assert_eq!(crate::host::entries(&machine.path("raftsman.keys")), [machine.path("raftsman.keys/backup.key")]);
+}
+
+#[test]
 fn a_store_on_its_own_disk_is_emptied_after_the_keys_are_deleted() {
     let machine = Machine::new();
     machine.create(&["disk/lineage/lineage", "disk/log/manifest", "disk/lost+found/a", "etc/raftsman/pki/host.key"]);
