@@ -12,7 +12,7 @@ fn backup_dir(c: &Cluster) -> PathBuf {
 
 /// The section added to each master's configuration: one backup a minute (the shortest interval), keeping two.
 fn config_section(c: &Cluster) -> String {
-    format!("backup: {{ every: 1m, keep: 2, dir: {} }}\n", backup_dir(c).display())
+    format!("backup: {{ every: 1m, keep: 2, dir: {}, allowUnencrypted: true }}\n", backup_dir(c).display())
 }
 
 /// An empty file named like a scheduled backup and older than any, so it is pruned first.

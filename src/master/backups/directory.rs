@@ -93,7 +93,7 @@ impl FreeSpaceFloor {
                 let floor = self.bytes >> 20;
                 let message = format!(
                     "the disk has {free} MiB free, and a backup must leave {floor} MiB for the store; free space, or set \
-                     backup.dir to another disk"
+                     backup.dir to another disk, with backup.passphraseFile"
                 );
                 Err(io::Error::new(ErrorKind::StorageFull, message))
             }

@@ -92,6 +92,8 @@ impl ScheduledBackups {
             max_bytes: u64::MAX,
         };
 
+        // A configured directory gets the passphrase or, with the consent that validation asks for, nothing. It never gets
+        // this master's key, which would be lost when the backup is needed.
         let configured = backup.passphrase_file.clone().map_or(Encryption::None, Encryption::PassphraseFile);
         let encryption = match (&configured, &backup.dir) {
             (Encryption::None, None) => Encryption::MasterKey(KeyFile::new(config)),

@@ -216,7 +216,7 @@ impl LocalBackups {
         if kept < count.min(policy.keep) {
             tracing::warn!(
                 kept,
-                "keeping fewer backups than backup.keep to limit disk usage; set backup.dir to keep all"
+                "keeping fewer backups than backup.keep to limit disk usage; set backup.dir and backup.passphraseFile to keep all"
             );
         }
 

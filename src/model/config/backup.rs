@@ -31,10 +31,12 @@ pub struct BackupConfig {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dir: Option<PathBuf>,
     /// A file with the passphrase for encrypting backups, which then also include the cluster's keys and certificates.
-    /// Without it, backups in the default directory are encrypted with the master's own key, and those in `dir` are
-    /// unencrypted and contain no keys.
+    /// Without it, backups in the default directory are encrypted with the master's own key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub passphrase_file: Option<PathBuf>,
+    /// Permits `dir` without `passphraseFile`. Those backups are unencrypted and contain no keys.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_unencrypted: bool,
     /// The leader also uploads backups to this object store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub s3: Option<S3Config>,
@@ -84,6 +86,14 @@ impl BackupConfig {
         self.keep.unwrap_or(DEFAULT_KEPT_BACKUPS)
     }
 
+    /// Whether backups in `dir` would be unencrypted without consent.
+    ///
+    /// The master's own key is no substitute for a passphrase there: such backups are meant to outlive the masters, and
+    /// the key would be lost with them.
+    pub fn is_dir_unprotected(&self) -> bool {
+        self.dir.is_some() && self.passphrase_file.is_none() && !self.allow_unencrypted
+    }
+
     /// Returns validation errors, each prefixed with its field.
     pub fn validate(&self) -> Vec<String> {
         let mut problems = Vec::new();
@@ -109,6 +119,14 @@ impl BackupConfig {
             if !path.is_absolute() {
                 problems.push(format!("backup.{name}: {} must be an absolute path", path.display()));
             }
+        }
+
+        if self.is_enabled() && self.is_dir_unprotected() {
+            problems.push(
+                "backup.dir: backups contain all Secrets; set backup.passphraseFile to encrypt them, or \
+                 backup.allowUnencrypted to write them unencrypted"
+                    .to_owned(),
+            );
         }
 
         if let Some(s3) = s3 {
@@ -226,6 +244,20 @@ mod tests {
         let problems = parse("{ s3: { bucket: b } }").unwrap().validate();
         assert!(problems.len() == 1 && problems[0].contains("allowUnencrypted"), "{problems:?}");
         for text in ["{ passphraseFile: /p, s3: { bucket: b } }", "{ s3: { bucket: b, allowUnencrypted: true } }"] {
+            assert_eq!(parse(text).unwrap().validate(), Vec::<String>::new());
+        }
+    }
+
+    #[test]
+    fn unencrypted_directory_needs_explicit_consent() {
+        for text in ["{ dir: /b }", "{ dir: /b, s3: { bucket: b, allowUnencrypted: true } }"] {
+            let problems = parse(text).unwrap().validate();
+            assert!(problems.len() == 1 && problems[0].contains("backup.allowUnencrypted"), "{problems:?}");
+        }
+
+        for text in
+            ["{ dir: /b, passphraseFile: /p }", "{ dir: /b, allowUnencrypted: true }", "{ dir: /b, enabled: false }"]
+        {
             assert_eq!(parse(text).unwrap().validate(), Vec::<String>::new());
         }
     }

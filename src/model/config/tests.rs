@@ -66,9 +66,9 @@ fn encrypts_secrets_by_default() {
 #[test]
 fn validates_backup_section() {
     let with = |backup: &str| serde_yaml::from_str::<HostConfig>(&format!("{MINIMAL_CONFIG}\nbackup: {backup}\n"));
-    let config = with("{ every: 6h, keep: 28, dir: /var/backups/raftsman }").unwrap();
+    let config = with("{ every: 6h, keep: 28, dir: /var/backups/raftsman, passphraseFile: /p }").unwrap();
     assert_eq!(config.validate(), Vec::<String>::new());
-    let problems = with("{ every: 6h, keep: 0, dir: backups }").unwrap().validate();
+    let problems = with("{ every: 6h, keep: 0, dir: backups, passphraseFile: /p }").unwrap().validate();
     assert!(problems.len() == 2 && problems[0].starts_with("backup.keep"), "{problems:?}");
     assert!(with("{ every: often, keep: 1, dir: /b }").unwrap_err().to_string().contains("often"));
 }
