@@ -56,8 +56,8 @@ pub struct KubeletConfig {
     /// Resources reserved for raftsman itself.
     #[serde(skip_serializing_if = "StringMap::is_empty")]
     pub kube_reserved: StringMap,
-    /// Hard eviction thresholds: a quantity or a percentage per signal. None apply if unset;
-    /// new hosts get [`Self::for_new_host`].
+    /// Hard eviction thresholds: a quantity or a percentage per signal. If unset, the defaults apply;
+    /// an empty map means none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub eviction_hard: Option<StringMap>,
     /// Soft eviction thresholds, which apply after a grace period.
@@ -107,8 +107,7 @@ pub struct KubeletConfig {
     /// Maximum number of pods on the node. Defaults to 110.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_pods: Option<u32>,
-    /// Sysctls that pods may set besides the safe ones: names, or prefixes that end in `*`. When absent,
-    /// every namespaced one is allowed; [`Self::for_new_host`] allows none.
+    /// Sysctls that pods may set besides the safe ones: names, or prefixes that end in `*`. None if unset.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub allowed_unsafe_sysctls: Option<Vec<String>>,
     /// Whether the node serves `pods/fault`. Defaults to false, except in local clusters.
@@ -183,15 +182,18 @@ impl Threshold {
 }
 
 impl KubeletConfig {
-    /// The settings written for a new host.
+    /// The settings written for a new host. They equal the defaults, but also hold after a rollback to release 0.2.0,
+    /// which restricts nothing that is unset.
     pub fn for_new_host() -> Self {
-        let hard = DEFAULT_EVICTION_HARD.map(|(signal, threshold)| (signal.to_owned(), threshold.to_owned())).into();
+        let hard = Self::default().hard_thresholds();
         Self { eviction_hard: Some(hard), allowed_unsafe_sysctls: Some(Vec::new()), ..Self::default() }
     }
 
-    /// [`Self::eviction_hard`], or an empty map.
+    /// [`Self::eviction_hard`], or its default.
     pub fn hard_thresholds(&self) -> StringMap {
-        self.eviction_hard.clone().unwrap_or_default()
+        let defaults = || DEFAULT_EVICTION_HARD.map(|(signal, threshold)| (signal.to_owned(), threshold.to_owned()));
+
+        self.eviction_hard.clone().unwrap_or_else(|| defaults().into())
     }
 
     pub fn pressure_transition_period(&self) -> Duration {
@@ -389,6 +391,18 @@ mod tests {
             [Some(100), Some(1024), Some(0), Some(1000)]
         );
         assert_eq!([resolve("101%"), resolve("-1"), resolve("x%"), resolve("")], [None; 4]);
+    }
+
+    #[test]
+    fn omitted_thresholds_are_the_defaults_and_empty_ones_stay_empty() {
+        let thresholds = |text: &str| serde_yaml::from_str::<KubeletConfig>(text).unwrap().hard_thresholds();
+
+        for omitted in ["{}", "{evictionHard: null}"] {
+            assert_eq!(thresholds(omitted)["memory.available"], "100Mi");
+            assert_eq!(thresholds(omitted)["nodefs.available"], "5%");
+        }
+        assert_eq!(thresholds("{evictionHard: {}}"), StringMap::new());
+        assert_eq!(thresholds("{evictionHard: {pid.available: 1%}}").len(), 1);
     }
 
     #[test]

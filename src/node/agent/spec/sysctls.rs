@@ -38,7 +38,7 @@ pub(super) fn normalize(name: &str) -> String {
 
 /// Rejects a pod that sets an unsafe sysctl which `allowedUnsafeSysctls` does not list.
 pub fn unlisted_sysctl(pod: &Pod, config: &KubeletConfig) -> Option<Rejection> {
-    let patterns = config.allowed_unsafe_sysctls.as_ref()?;
+    let patterns = config.allowed_unsafe_sysctls.as_deref().unwrap_or_default();
     let allowed = |name: &str| {
         let matches =
             |pattern: String| pattern.strip_suffix('*').map_or(pattern == name, |head| name.starts_with(head));
@@ -49,4 +49,24 @@ pub fn unlisted_sysctl(pod: &Pod, config: &KubeletConfig) -> Option<Rejection> {
         "forbidden sysctl: {name:?} not allowlisted; if it is namespaced, add it to the node's kubelet.allowedUnsafeSysctls"
     );
     Some(Rejection { reason: SYSCTL_FORBIDDEN.to_owned(), message })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plan::fixture::pod;
+    use serde_json::json;
+
+    #[test]
+    fn omitted_list_allows_only_safe_sysctls() {
+        let is_rejected = |name: &str| {
+            let sysctls = json!([{"name": name, "value": "1"}]);
+            let pod = pod(json!({"securityContext": {"sysctls": sysctls}, "containers": []}));
+
+            unlisted_sysctl(&pod, &KubeletConfig::default()).is_some()
+        };
+
+        assert!(is_rejected("kernel.msgmax"));
+        assert!(!is_rejected("kernel.shm_rmid_forced"));
+    }
 }

@@ -27,6 +27,7 @@ pub(super) fn configz(config: &HostConfig, cluster_dns: IpAddr) -> Value {
         "clusterDNS": [cluster_dns],
         "clusterDomain": config.network.domain,
         "enableSystemLogHandler": kubelet.serves_system_logs(),
+        "evictionHard": kubelet.hard_thresholds(),
         "imageGCHighThresholdPercent": images.high,
         "imageGCLowThresholdPercent": images.low,
         "maxPods": kubelet.pod_limit(),

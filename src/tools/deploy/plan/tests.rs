@@ -395,7 +395,7 @@ fn settings_follow_the_file_and_host_additions_stay() {
     assert_eq!(fixture.lines(), ["n1: restart (kubelet.allowedUnsafeSysctls, kubelet.evictionHard, kubelet.maxPods)"]);
     let config = fixture.change("n1").config;
     assert_eq!((config.pod_pids_limit, config.kubelet.max_pods), (Some(100), None));
-    assert_eq!(config.kubelet.allowed_unsafe_sysctls, Some(Vec::new()), "unset would allow all sysctls");
+    assert_eq!(config.kubelet.allowed_unsafe_sysctls, Some(Vec::new()), "0.2.0 allows all sysctls if it is unset");
     assert_eq!(fixture.try_plan().unwrap().warnings, ["n1 keeps settings that the cluster file lacks: podPidsLimit"]);
 }
 

@@ -75,8 +75,9 @@ impl Fixture {
         let pods = Arc::new(FakePods::new());
         let network = Arc::default();
 
-        // The tests share this machine's ports.
+        // The tests share this machine's ports, memory and disk.
         let kubelet = KubeletConfig {
+            eviction_hard: Some(Default::default()),
             port: Some(0),
             proxy_healthz_port: Some(0),
             proxy_metrics_bind_address: Some(([127, 0, 0, 1], 0).into()),
