@@ -145,13 +145,6 @@ impl EventMessage {
         warning("VolumeNotMeasured", text)
     }
 
-    /// A container runs without the RuntimeDefault profile that it requests.
-    pub fn no_app_armor() -> Self {
-        let text =
-            "The container runs without the AppArmor profile RuntimeDefault: AppArmor is not enabled on the host";
-        warning("AppArmorNotEnforced", text.to_owned())
-    }
-
     /// Node admission rejected the pod.
     pub fn rejected(reason: String, message: String) -> Self {
         warning(reason, message)

@@ -13,7 +13,7 @@ mod pod;
 mod security;
 mod sysctls;
 
-pub use app_armor::needs_app_armor;
+pub use app_armor::{app_armor_or_default, needs_app_armor};
 pub use container::{BoundVolumes, container_spec, image_reference, with_default_tag};
 pub use dns::{DnsSettings, resolv_conf};
 pub use env::{Environment, environment};

@@ -109,7 +109,7 @@ pub struct Mount {
 
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum AppArmor {
-    /// The runtime's default profile, if the host has AppArmor.
+    /// The runtime's default profile.
     RuntimeDefault,
     /// A profile loaded on the host, by name.
     Localhost(String),

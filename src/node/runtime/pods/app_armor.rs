@@ -48,7 +48,10 @@ pub(crate) fn ensure_profile(security: &Security) -> Result<Option<String>, Runt
 /// `loaded` is the kernel's profile list, or `None` on a host without AppArmor.
 fn choose<'a>(security: &'a Security, loaded: Option<&str>) -> Result<Option<&'a str>, RuntimeError> {
     match (&security.app_armor, loaded) {
-        (None, _) | (Some(AppArmor::RuntimeDefault), None) => Ok(None),
+        (None, _) => Ok(None),
+        (Some(AppArmor::RuntimeDefault), None) => Err(RuntimeError::Transient(
+            "cannot enforce the AppArmor profile RuntimeDefault: AppArmor is not enabled on the host".to_owned(),
+        )),
         (Some(AppArmor::RuntimeDefault), Some(_)) => Ok((!security.privileged).then_some(DEFAULT_PROFILE)),
         (Some(AppArmor::Localhost(name)), Some(loaded)) if is_loaded(name, loaded) => Ok(Some(name)),
         (Some(AppArmor::Localhost(name)), Some(_)) => Err(RuntimeError::Transient(format!(
@@ -97,7 +100,8 @@ mod tests {
 
         assert_eq!(chosen(&None, false, loaded), "none");
         assert_eq!(chosen(&default, false, loaded), DEFAULT_PROFILE);
-        assert_eq!([chosen(&default, true, loaded), chosen(&default, false, None)], ["none", "none"]);
+        assert_eq!(chosen(&default, true, loaded), "none");
+        assert!(chosen(&default, false, None).ends_with("AppArmor is not enabled on the host"));
         assert_eq!(
             [chosen(&localhost("web"), true, loaded), chosen(&localhost("web (old)"), false, loaded)],
             ["web", "web (old)"]

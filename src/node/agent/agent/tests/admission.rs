@@ -39,7 +39,7 @@ async fn pod_runs_only_with_known_runtime_handler() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn localhost_app_armor_profile_requires_app_armor() {
+async fn app_armor_profile_requires_app_armor() {
     let mut bench = Fixture::new();
     let master = bench.start_master().await;
     put_nodes(&master);
@@ -57,7 +57,7 @@ async fn localhost_app_armor_profile_requires_app_armor() {
     } else {
         assert_eq!(bench.wait_for_phase("own", "Failed").await["reason"], "AppArmor");
         put("usual", json!({"type": "RuntimeDefault"}));
-        assert!(event(&mut bench, "AppArmorNotEnforced").await.contains("RuntimeDefault"));
+        assert_eq!(bench.wait_for_phase("usual", "Failed").await["reason"], "AppArmor");
     }
 
     agent.stop().await;

@@ -20,7 +20,7 @@ use crate::plan::{
     StopCause, crash_streak, instances,
 };
 use crate::span::spawn_in_span;
-use crate::spec::{SpecError, container_spec, environment};
+use crate::spec::{SpecError, app_armor_or_default, container_spec, environment};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Container, Pod};
 use parking_lot::RwLock;
@@ -28,7 +28,7 @@ use raftsman_node_monitoring::metrics::OperationMetrics;
 use raftsman_node_objects::cache::ObjectCache;
 use raftsman_node_objects::pod::Containers;
 use raftsman_node_objects::time::saturating_add;
-use raftsman_runtime::interface::{AppArmor, PodStatus as ObservedPod, Pods, ResolvedImage, RuntimeError};
+use raftsman_runtime::interface::{PodStatus as ObservedPod, Pods, ResolvedImage, RuntimeError};
 use raftsman_util::panic_guard::try_catch_async;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -201,8 +201,8 @@ impl ContainerRunner {
         let mut spec = container_spec(pod, container, attempt, image, &env, bound, &facts)?;
         let added = devices.add_to_spec(pod, container, &mut spec).await;
         added.map_err(|error| CreateContainerError::Transient(error.to_string()))?;
-        if attempt == 0 && spec.security.app_armor == Some(AppArmor::RuntimeDefault) && !self.has_app_armor {
-            self.handle.emit_event(pod, Some(&container.name), EventMessage::no_app_armor());
+        if self.has_app_armor {
+            spec.security.app_armor = app_armor_or_default(pod, container);
         }
 
         let _permit = self.runtime_permits.acquire().await;
