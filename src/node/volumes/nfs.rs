@@ -14,7 +14,11 @@ use std::time::Duration;
 /// The same as in mount.nfs.
 const MOUNT_TIMEOUT: Duration = Duration::from_secs(120);
 /// Tried in this order if the options specify no version.
-const VERSIONS: [&str; 4] = ["vers=4.2", "vers=4.1", "vers=4.0", "vers=3,nolock"];
+///
+/// As in mount.nfs, version 3 gets no `nolock` by itself: pods on two nodes would both be granted the same lock.
+const VERSIONS: [&str; 4] = ["vers=4.2", "vers=4.1", "vers=4.0", "vers=3"];
+const LOCK_MANAGER_REMEDY: &str = "locks of version 3 need rpcbind and rpc.statd on the node; start them, or add nolock \
+                                   to mountOptions";
 /// Errors after which the server's next address is tried.
 const UNREACHABLE: [i32; 6] = [
     libc::ECONNREFUSED,
@@ -72,8 +76,8 @@ impl Nfs {
     }
 
     /// NFSv3 locking needs daemons on the node, unless `nolock` is set.
-    fn needs_lock_manager(&self) -> bool {
-        self.version() == Some("3") && !self.options().any(|option| option == "nolock")
+    fn has_locks(&self) -> bool {
+        !self.options().any(|option| option == "nolock")
     }
 
     /// The mounts to try in order until the server accepts one.
@@ -119,10 +123,8 @@ impl Nfs {
             Some(libc::EACCES | libc::EPERM) => {
                 "access denied by the server: does it export this directory to this node?".into()
             }
-            Some(libc::ECONNREFUSED) if self.needs_lock_manager() => {
-                "connection refused, by the server or by this node: locks of version 3 need rpcbind and rpc.statd \
-                 on the node; start them, or add nolock to mountOptions"
-                    .into()
+            Some(libc::ECONNREFUSED) if self.version() == Some("3") && self.has_locks() => {
+                format!("connection refused, by the server or by this node: {LOCK_MANAGER_REMEDY}")
             }
             Some(libc::EPROTONOSUPPORT) => match self.version() {
                 Some(version) => format!(
@@ -148,11 +150,21 @@ impl Nfs {
                 {
                     last = Some(error);
                 }
-                Err(error) => return Err(error),
+                Err(error) => return Err(self.explain_fallback(&attempt, error)),
             }
         }
 
         last.map_or(Ok(()), Err)
+    }
+
+    /// A server that has rejected the newer versions is reachable, so a refusal of version 3 points to this node.
+    fn explain_fallback(&self, attempt: &RemoteMount, error: io::Error) -> io::Error {
+        let is_fallback = self.version().is_none() && attempt.data.starts_with("vers=3,");
+
+        if is_fallback && self.has_locks() && error.raw_os_error() == Some(libc::ECONNREFUSED) {
+            return io::Error::new(error.kind(), format!("the server offers only version 3: {LOCK_MANAGER_REMEDY}"));
+        }
+        error
     }
 }
 
@@ -222,12 +234,7 @@ mod tests {
         let data: Vec<String> = attempts("files", false, &[]).into_iter().map(|(_, _, data)| data).collect();
         assert_eq!(
             data,
-            [
-                "vers=4.2,addr=10.0.0.9",
-                "vers=4.1,addr=10.0.0.9",
-                "vers=4.0,addr=10.0.0.9",
-                "vers=3,nolock,addr=10.0.0.9"
-            ]
+            ["vers=4.2,addr=10.0.0.9", "vers=4.1,addr=10.0.0.9", "vers=4.0,addr=10.0.0.9", "vers=3,addr=10.0.0.9"]
         );
     }
 
@@ -312,6 +319,19 @@ mod tests {
             let message = error_message(options, libc::ECONNREFUSED);
             assert!(message.contains("Connection refused") && !message.contains("nolock"), "{options}: {message}");
         }
+    }
+
+    #[test]
+    fn refused_fallback_to_v3_mentions_lock_manager() {
+        let nfs = Nfs::default();
+        let attempts = nfs.attempts("10.0.0.9".parse().unwrap(), Path::new("/t"));
+        let refused = |attempt| nfs.explain_fallback(attempt, io::Error::from_raw_os_error(libc::ECONNREFUSED));
+
+        let explained: Vec<bool> = attempts
+            .iter()
+            .map(|attempt| nfs.mount_error(refused(attempt)).to_string().contains("rpc.statd"))
+            .collect();
+        assert_eq!(explained, [false, false, false, true]);
     }
 
     #[test]
