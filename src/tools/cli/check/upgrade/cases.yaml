@@ -336,6 +336,36 @@ cases:
   - { kind: MutatingWebhookConfiguration, metadata: { name: hook }, webhooks: [{ rules: *scale }] }
   report: ["FINDING  ValidatingAdmissionPolicy reads", "unknown  MutatingWebhookConfiguration hook"]
 
+- name: a backup directory without a passphrase
+  objects: []
+  config: { backup: { dir: /backups } }
+  report: ["FINDING  master m1: writes unencrypted backups"]
+
+- name: a backup directory with a passphrase
+  objects: []
+  config: { backup: { dir: /backups, passphraseFile: /passphrase } }
+  report: []
+
+- name: AppArmor's default profile, requested or newly applied
+  objects:
+  - kind: Pod
+    metadata: { namespace: a, name: requests }
+    spec: { <<: *valid, securityContext: { appArmorProfile: { type: RuntimeDefault } } }
+  - kind: Pod
+    metadata: { namespace: a, name: mounts }
+    spec: { containers: [&mounts { <<: *container, securityContext: { capabilities: { add: [SYS_ADMIN] } } }] }
+  - kind: Pod
+    metadata: { namespace: a, name: opts-out }
+    spec: { containers: [*mounts], securityContext: { appArmorProfile: { type: Unconfined } } }
+  report: ["unknown  Pod a/requests: container c no longer starts", "unknown  Pod a/mounts: container c gets the default"]
+
+- name: NFS mounts that may fall back to version 3
+  objects:
+  - { kind: PersistentVolume, metadata: { name: any }, spec: { nfs: &export { server: files, path: /data } } }
+  - { kind: PersistentVolume, metadata: { name: four }, spec: { nfs: *export, mountOptions: [nfsvers=4.1] } }
+  - { kind: Pod, metadata: { namespace: a, name: inline }, spec: { <<: *valid, volumes: [{ name: v, nfs: *export }] } }
+  report: ["unknown  PersistentVolume any", "unknown  Pod a/inline"]
+
 - name: a tenant cannot forge a line
   objects:
   - kind: Pod

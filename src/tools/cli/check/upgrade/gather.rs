@@ -38,7 +38,23 @@ pub(super) async fn snapshot(cluster: &Cluster, hosts: Hosts, sources: &BTreeSet
         }
     }
 
+    for master in snapshot.hosts.earlier_masters() {
+        let config = host_config(cluster, &master.name).await.map_err(|error| format_error(&error));
+        snapshot.master_configs.insert(master.name.clone(), config);
+    }
+
     snapshot
+}
+
+/// Only a support bundle's part shows a host's settings. The request is a POST, but changes nothing.
+async fn host_config(cluster: &Cluster, host: &str) -> anyhow::Result<Value> {
+    let path = format!("/raftsman/v1/support/hosts/{host}");
+    let report = cluster.write(http::Method::POST, &path, "application/json", &serde_json::json!({})).await?;
+
+    let config: Value = serde_yaml::from_str(report.text("config"))?;
+    ensure!(config.is_object(), "the response has no configuration");
+
+    Ok(config)
 }
 
 /// Lists the objects of all namespaces, page by page, and adds the `apiVersion` and `kind` that list items lack.

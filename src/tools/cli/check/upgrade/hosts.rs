@@ -56,7 +56,7 @@ impl Hosts {
         self.nodes.iter().filter(move |node| is_too_old(agent_version(node)) && !is_stopped(node))
     }
 
-    fn earlier_masters(&self) -> impl Iterator<Item = &MemberRow> {
+    pub fn earlier_masters(&self) -> impl Iterator<Item = &MemberRow> {
         self.masters.iter().filter(|master| master.version.as_deref().is_some_and(|it| is_before(it, RELEASE)))
     }
 }

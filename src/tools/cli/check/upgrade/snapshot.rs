@@ -49,12 +49,14 @@ pub(super) struct FailedRead {
 pub(super) struct Snapshot {
     pub hosts: Hosts,
     pub failed_reads: Vec<FailedRead>,
+    /// By name, for the masters of the previous release: the settings that a support bundle shows, or why they are unknown.
+    pub master_configs: BTreeMap<String, Result<Value, String>>,
     lists: BTreeMap<Source, Vec<Value>>,
 }
 
 impl Snapshot {
     pub fn new(hosts: Hosts) -> Self {
-        Self { hosts, failed_reads: Vec::new(), lists: BTreeMap::new() }
+        Self { hosts, failed_reads: Vec::new(), master_configs: BTreeMap::new(), lists: BTreeMap::new() }
     }
 
     pub fn insert(&mut self, source: Source, objects: Vec<Value>) {

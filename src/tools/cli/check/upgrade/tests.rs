@@ -33,6 +33,9 @@ struct Case {
     #[serde(default)]
     upgraded: bool,
     objects: Vec<Value>,
+    /// The master's configuration.
+    #[serde(default)]
+    config: Value,
     /// The beginnings of all the report's lines about objects.
     report: Vec<String>,
 }
@@ -43,6 +46,7 @@ impl Case {
         let masters = vec![master("m1", if self.upgraded { RELEASE } else { PREVIOUS })];
         let nodes = self.objects.iter().filter(|object| object.text("kind") == "Node").cloned().collect();
         let mut snapshot = Snapshot::new(Hosts { cluster_level: 4, masters, nodes, stopped: Vec::new() });
+        snapshot.master_configs.insert("m1".to_owned(), Ok(self.config.clone()));
 
         for source in rules::sources() {
             let of_kind = self.objects.iter().filter(|object| object.text("kind") == source.kind);
@@ -62,8 +66,9 @@ fn rules_name_what_changes_and_nothing_else() {
     let mut document: serde_yaml::Value = serde_yaml::from_str(include_str!("cases.yaml")).unwrap();
     document.apply_merge().unwrap();
     let cases: Vec<Case> = serde_yaml::from_value(document["cases"].clone()).unwrap();
-    let general =
-        rules::apply(&Case { name: String::new(), upgraded: false, objects: vec![], report: vec![] }.snapshot());
+    let general = rules::apply(
+        &Case { name: String::new(), upgraded: false, objects: vec![], config: Value::Null, report: vec![] }.snapshot(),
+    );
     assert!(general.iter().all(|entry| entry.problem.verdict == Verdict::Unknown), "{general:?}");
 
     let mut failures = Vec::new();
@@ -169,8 +174,24 @@ async fn finding_on_a_later_page_stops_the_upgrade_unless_it_is_ignored() {
         assert!(report.to_string().contains("FINDING  ClusterRole raftsman-gateway: lacks"), "{report}");
         assert!(UpgradeGate::default().check_master_restart(&cluster).await.is_err());
         assert!(ignoring_gate().check_master_restart(&cluster).await.is_ok());
-        assert!(server.requests.lock().unwrap().iter().all(|line| line.starts_with("GET ")));
+
+        let is_read = |line: &String| line.starts_with("GET ") || line.starts_with("POST /raftsman/v1/support/");
+        assert!(server.requests.lock().unwrap().iter().all(is_read));
     }
+}
+
+#[tokio::test]
+async fn unencrypted_backup_directory_stops_the_upgrade() {
+    let fake = FakeCluster::new();
+    let report = json!({ "config": "backup: { dir: /backups }" }).to_string();
+    let handler = move |line: &str| match line.starts_with("POST /raftsman/v1/support/hosts/m1") {
+        true => FakeResponse::Json(200, report.clone()),
+        false => respond(line, PREVIOUS),
+    };
+    let server = fake.server(handler).await;
+    let cluster = fake.cluster(&[server.address]).await;
+
+    assert!(UpgradeGate::default().check(&cluster, &[]).await.unwrap_err().to_string().contains("has findings"));
 }
 
 #[tokio::test]

@@ -1,5 +1,7 @@
 //! The rules of the upgrade check: one file for each change that users must prepare for. All are pure.
 
+mod app_armor;
+mod backup_directory;
 mod block_volumes;
 mod crd_nulls;
 mod failed_reads;
@@ -8,6 +10,8 @@ mod gateway_hosts;
 mod gateway_role;
 mod huge_pages;
 mod image_user;
+mod kubelet_defaults;
+mod nfs_locks;
 mod old_supervisors;
 mod operators;
 mod outside_the_api;
@@ -27,6 +31,8 @@ use super::snapshot::{Snapshot, Source};
 use std::collections::BTreeSet;
 
 const ALL: &[Rule] = &[
+    app_armor::RULE,
+    backup_directory::RULE,
     block_volumes::RULE,
     crd_nulls::RULE,
     failed_reads::RULE,
@@ -35,6 +41,8 @@ const ALL: &[Rule] = &[
     gateway_role::RULE,
     huge_pages::RULE,
     image_user::RULE,
+    kubelet_defaults::RULE,
+    nfs_locks::RULE,
     old_supervisors::RULE,
     operators::RULE,
     outside_the_api::RULE,
