@@ -87,17 +87,40 @@ impl CheckpointStore {
 
     /// Saves one of a pod's claims. It is durable when this returns.
     pub async fn save(&self, pod: &str, claim: &Claim) -> Result<(), DeviceError> {
+        self.put(pod, self.claims_with(pod, claim)).await
+    }
+
+    /// Saves a claim that is about to be unprepared.
+    pub async fn save_unprepared(&self, pod: &str, claim: &Claim) -> Result<(), DeviceError> {
+        self.put_for_teardown(pod, self.claims_with(pod, claim)).await
+    }
+
+    fn claims_with(&self, pod: &str, claim: &Claim) -> Vec<Claim> {
         let mut claims = self.claims(pod);
         claims.retain(|other| other.uid != claim.uid);
         claims.push(claim.clone());
-        self.put(pod, claims).await
+        claims
     }
 
     /// Removes a claim, and the pod's file with its last claim.
     pub async fn remove(&self, pod: &str, claim: &Claim) -> Result<(), DeviceError> {
         let mut claims = self.claims(pod);
         claims.retain(|other| other.uid != claim.uid);
-        self.put(pod, claims).await
+        self.put_for_teardown(pod, claims).await
+    }
+
+    /// On a full disk, changes only the claims in memory, so that the pod can be deleted. The next agent would unprepare the
+    /// claims in the file again.
+    async fn put_for_teardown(&self, pod: &str, claims: Vec<Claim>) -> Result<(), DeviceError> {
+        match self.put(pod, claims.clone()).await {
+            Err(DeviceError::Io { source, .. })
+                if !claims.is_empty() && matches!(source.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) =>
+            {
+                self.by_pod.lock().insert(pod.to_owned(), claims);
+                Ok(())
+            }
+            written => written,
+        }
     }
 
     async fn put(&self, pod: &str, claims: Vec<Claim>) -> Result<(), DeviceError> {

@@ -251,7 +251,7 @@ impl DeviceManager {
         if self.checkpoints.find_in_other_pods(pod, |other| other.uid == claim.uid).is_none() {
             // Whatever the calls return, no other pod may treat the claim as prepared.
             let claim = Claim { prepared: None, ..claim.clone() };
-            self.checkpoints.save(pod, &claim).await?;
+            self.checkpoints.save_unprepared(pod, &claim).await?;
             for driver in &claim.drivers {
                 self.plugins.get(driver)?.unprepare(&claim).await?;
             }

@@ -17,7 +17,10 @@ pub fn preflight(directory: &Path) -> Vec<String> {
     }
 
     missing.extend(check_kernel());
-    if let Err(error) = try_overlay(directory) {
+    // The agent must start on a full disk, because only it can evict and delete the pods that fill it.
+    if let Err(error) = try_overlay(directory)
+        && !crate::supervisor::spill::is_out_of_space(&error)
+    {
         missing.push(format!(
             "overlayfs does not work in {}: {error}; load the kernel module (modprobe overlay), or choose a directory \
              on ext4 or xfs; in a container, mount a volume there (--volume raftsman:/var/lib/raftsman)",

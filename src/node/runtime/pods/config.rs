@@ -87,6 +87,11 @@ impl PodPaths {
         self.directory.join("released")
     }
 
+    /// Whether the release has begun.
+    pub(crate) fn is_released(&self) -> bool {
+        crate::supervisor::spill::location(&self.released()).exists() || self.released().exists()
+    }
+
     pub(crate) fn file(&self, name: &str) -> PathBuf {
         self.directory.join(name)
     }

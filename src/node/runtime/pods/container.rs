@@ -11,7 +11,7 @@ use crate::pods::status::{self, CONTAINER_FILE, ContainerRecord, PodRecord, Stor
 use crate::pods::users::{self, Accounts, User};
 use crate::pods::{app_armor, id_ranges, log_paths, pipes, rootfs, seccomp, staging};
 use crate::supervisor::protocol::{MESSAGE_FILE, Reply, Request, STATE_FILE, StagedMount, StartContainer};
-use crate::supervisor::{record, rotated_path, stage};
+use crate::supervisor::{record, rotated_path, spill, stage};
 use raftsman_sys as sys;
 use std::fs;
 use std::io;
@@ -63,7 +63,7 @@ pub(crate) async fn start(inner: &Arc<Inner>, uid: &str, spec: &ContainerSpec) -
         Err(RequestError::Failed { message, code }) => {
             let message = mount_guard::explain(&paths.container(&id), message);
             let state = status::never_started(code, message.clone());
-            record::write(&paths.container(&id).join(STATE_FILE), &state).map_err(io_error(&context))?;
+            record::write_or_spill(&paths.container(&id).join(STATE_FILE), &state).map_err(io_error(&context))?;
             inner.notify(uid);
             Err(RuntimeError::Invalid(format!("{context} failed to start: {message}")))
         }
@@ -351,6 +351,7 @@ async fn delete_container(inner: &Arc<Inner>, uid: &str, stored: &StoredContaine
         let pod = status::read_record(&paths, &uid)?.spec;
         log_paths::unlink(&worker.config.log_dir, &pod, &container.spec.name, &container.id);
         sys::remove_tree(&directory).map_err(io_error(&context))?;
+        spill::discard(&directory.join(STATE_FILE));
         worker.images.release_lease(&directory);
         Ok(())
     })

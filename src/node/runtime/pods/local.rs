@@ -1,6 +1,6 @@
 //! [`LocalPods`], the implementation of [`Pods`].
 
-use crate::cgroup::Hierarchies;
+use crate::cgroup::{self, Hierarchies};
 use crate::images::{ImageStore, io_error};
 use crate::interface::{
     AttachIo, ContainerSpec, CounterScope, CounterSource, DeletedFiles, ExecRequest, FencedVolume, FencingLease,
@@ -182,7 +182,7 @@ impl LocalPods {
         let monitor_guard = Arc::new(MonitorGuard(Arc::clone(&inner)));
 
         let mut unreleased: Vec<String> = status::uids(&inner.config)?;
-        unreleased.retain(|uid| !inner.config.pod(uid).released().exists());
+        unreleased.retain(|uid| !inner.config.pod(uid).is_released());
         let starts = unreleased.iter().map(|uid| crate::pods::monitor::watch(inner.clone(), uid.clone()));
         futures::future::join_all(starts).await;
 
@@ -327,7 +327,7 @@ impl Pods for LocalPods {
 
             for container in status::containers(&paths)?.into_iter().filter(StoredContainer::is_running) {
                 let record = container.record;
-                let pids = crate::cgroup::processes(&inner.hierarchies, &record.cgroup);
+                let pids = cgroup::processes(&inner.hierarchies, &record.cgroup);
                 scan.add_container(&record.spec.name, &record.spec.mounts, &pids);
             }
 

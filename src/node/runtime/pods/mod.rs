@@ -9,6 +9,7 @@ mod deleted_files;
 mod etc_files;
 mod events;
 mod exec;
+mod full_disk;
 mod id_ranges;
 mod io;
 mod late_fencing;

@@ -3,16 +3,17 @@
 use crate::images::blocking;
 use crate::interface::RuntimeError;
 use crate::pods::client::{self, Client};
+use crate::pods::config::PodPaths;
+use crate::pods::full_disk::{self, ExitWatcher};
 use crate::pods::local::Inner;
 use crate::pods::{pidfd, pipes, sandbox, status};
-use crate::supervisor::protocol::{ProcessId, Reply, Request};
+use crate::supervisor::protocol::{InitExit, ProcessId, Reply, Request};
 use raftsman_sys as sys;
 use raftsman_util::task;
 use std::collections::HashSet;
-use std::path::Path;
 use std::pin::pin;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use tokio::sync::OwnedRwLockWriteGuard;
 use tokio::time::sleep;
 
@@ -112,7 +113,7 @@ async fn restart_supervisor(
 
     // The containers may have been reparented to this process; then only it can collect their exit status.
     for process in running.iter().copied() {
-        task::spawn(report_exit(Arc::downgrade(inner), uid.to_owned(), process));
+        task::spawn(collect_exit(Arc::downgrade(inner), uid.to_owned(), process));
     }
     if !running.is_empty() {
         task::spawn(reap_strays(running));
@@ -152,15 +153,24 @@ fn first_alive(processes: &[ProcessId]) -> Result<Option<ProcessId>, RuntimeErro
     Ok(None)
 }
 
+/// Waits for a container that has lost its supervisor, and sees to it that its exit is recorded.
+async fn collect_exit(inner: Weak<Inner>, uid: String, process: ProcessId) {
+    let exit = pidfd::wait_for_exit(process).await;
+    let status = exit.map(|exit| InitExit { code: exit.code, signal: exit.signal, at: SystemTime::now() });
+
+    tokio::join!(
+        report_exit(&inner, &uid, process, status),
+        full_disk::ensure_exit_recorded(&inner, &uid, process, status),
+    );
+}
+
 /// Reports the exit status of an adopted container to the new supervisor.
-async fn report_exit(inner: Weak<Inner>, uid: String, process: ProcessId) {
-    let Some(exit) = pidfd::wait_for_exit(process).await else {
-        return;
-    };
+async fn report_exit(inner: &Weak<Inner>, uid: &str, process: ProcessId, status: Option<InitExit>) {
+    let Some(exit) = status else { return };
 
     let request = Request::Reaped { process, code: exit.code, signal: exit.signal };
     for _ in 0..MAX_REPORT_ATTEMPTS {
-        let Some(paths) = inner.upgrade().map(|inner| inner.config.pod(&uid)) else {
+        let Some(paths) = inner.upgrade().map(|inner| inner.config.pod(uid)) else {
             return;
         };
         if client::call(&paths.directory, &request).await.is_ok() {
@@ -202,7 +212,7 @@ async fn monitor(inner: Weak<Inner>, uid: String, mut has_supervisor: bool) {
             return;
         };
         let paths = strong.config.pod(&uid);
-        if !paths.record().exists() || paths.released().exists() {
+        if !paths.record().exists() || paths.is_released() {
             return;
         }
 
@@ -225,7 +235,7 @@ async fn monitor(inner: Weak<Inner>, uid: String, mut has_supervisor: bool) {
         let supervisor = status::processes(&paths).ok().flatten().map(|processes| processes.supervisor);
         drop(strong);
 
-        let events = forward_events(&inner, &uid, &paths.directory);
+        let events = forward_events(&inner, &uid, &paths);
         let Some(supervisor) = supervisor else {
             events.await;
             continue;
@@ -242,12 +252,16 @@ async fn monitor(inner: Weak<Inner>, uid: String, mut has_supervisor: bool) {
 }
 
 /// Passes on the supervisor's change notifications until its connection closes or the runtime is dropped.
-async fn forward_events(inner: &Weak<Inner>, uid: &str, directory: &Path) {
-    let Ok(mut connection) = Client::connect(directory) else { return };
+async fn forward_events(inner: &Weak<Inner>, uid: &str, paths: &PodPaths) {
+    let mut exits = ExitWatcher::default();
+    exits.sync(inner, uid, paths);
+
+    let Ok(mut connection) = Client::connect(&paths.directory) else { return };
     if connection.send(&Request::Subscribe, &[]).await.is_err() {
         return;
     }
     while let Ok(Some(reply)) = connection.receive().await {
+        exits.sync(inner, uid, paths);
         let Some(inner) = inner.upgrade() else { return };
         if matches!(reply, Reply::Changed | Reply::Done) {
             pipes::sync(&inner, uid).await;

@@ -15,9 +15,15 @@ const REAP_DELAY: Duration = Duration::from_millis(500);
 
 /// Waits for the process to exit. Returns its status if it was our child and has not been reaped elsewhere.
 pub(crate) async fn wait_for_exit(process: ProcessId) -> Option<ExitInfo> {
+    wait_without_reaping(process).await.then(|| sys::wait_child(process.pid))?
+}
+
+/// Waits for the process to exit. Returns false if it was already gone, so that its PID may have been reused.
+pub(crate) async fn wait_without_reaping(process: ProcessId) -> bool {
     let handle = loop {
         match PidFd::open(process.pid, process.start_time) {
-            Ok(handle) => break handle?,
+            Ok(Some(handle)) => break handle,
+            Ok(None) => return false,
             Err(_) => tokio::time::sleep(RETRY_DELAY).await,
         }
     };
@@ -25,7 +31,7 @@ pub(crate) async fn wait_for_exit(process: ProcessId) -> Option<ExitInfo> {
         // Readiness is never cleared: the pidfd of an exited process stays readable.
         let _ = handle.readable().await;
     }
-    sys::wait_child(process.pid)
+    true
 }
 
 /// Like [`wait_for_exit`], for the init process of a PID namespace. It cannot exit while the namespace has zombies, so

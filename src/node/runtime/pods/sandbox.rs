@@ -7,8 +7,10 @@ use crate::pods::config::PodPaths;
 use crate::pods::local::Inner;
 use crate::pods::status::{self, PodRecord, ReleaseRecord, SandboxRecord, StoredContainer};
 use crate::pods::{client, etc_files, id_ranges, log_paths, monitor, pidfd};
-use crate::supervisor::protocol::{BOOT_FILE, BootConfig, FencingConfig, MESSAGE_FILE, PROCESS_FILE, Request};
-use crate::supervisor::record;
+use crate::supervisor::protocol::{
+    BOOT_FILE, BootConfig, CONTAINERS, FENCE_FILE, FencingConfig, MESSAGE_FILE, PROCESS_FILE, Request, STATE_FILE,
+};
+use crate::supervisor::{record, spill};
 use nix::fcntl::OFlag;
 use nix::unistd::pipe2;
 use raftsman_sys as sys;
@@ -32,7 +34,7 @@ const REMOTE_VOLUMES_DIR: &str = "remote";
 pub(crate) async fn create(inner: &Arc<Inner>, spec: &PodSpec) -> Result<PodStatus, RuntimeError> {
     let _lock = inner.lock_pod(&spec.uid).await;
     let paths = inner.config.pod(&spec.uid);
-    if paths.released().exists() {
+    if paths.is_released() {
         return Err(released_error(&spec.uid));
     }
 
@@ -101,7 +103,7 @@ fn prepare(inner: &Inner, spec: &PodSpec, paths: &PodPaths) -> Result<(), Runtim
 /// Starts a pod's supervisor and pins its namespaces. Blocks until it is ready.
 pub(crate) fn spawn_supervisor(inner: &Inner, uid: &str) -> Result<(), RuntimeError> {
     let paths = inner.config.pod(uid);
-    if paths.released().exists() {
+    if paths.is_released() {
         return Err(released_error(uid));
     }
 
@@ -246,7 +248,7 @@ pub(crate) async fn release(inner: &Arc<Inner>, uid: &str) -> Result<(), Runtime
 
     // Write the marker first, so that the pod is never restarted even if the rest fails.
     let mark = |marker: ReleaseRecord| {
-        record::write(&paths.released(), &marker).map_err(io_error(format!("release pod {uid}")))
+        record::write_or_spill(&paths.released(), &marker).map_err(io_error(format!("release pod {uid}")))
     };
     mark(ReleaseRecord { whole: false })?;
     kill_processes(inner, uid).await?;
@@ -278,7 +280,21 @@ fn remove_runtime_files(inner: &Inner, uid: &str) -> Result<(), RuntimeError> {
         }
     }
 
+    // There may be room now for the exits that the supervisor had to spill.
+    container_state_files(&paths).iter().for_each(|file| spill::write_back(file));
+
     ignore_not_found(fs::remove_file(paths.file(PROCESS_FILE)), &context)
+}
+
+fn container_state_files(paths: &PodPaths) -> Vec<PathBuf> {
+    let containers = fs::read_dir(paths.file(CONTAINERS)).into_iter().flatten().flatten();
+
+    containers.map(|container| container.path().join(STATE_FILE)).collect()
+}
+
+/// The records of a pod that may have been spilled.
+pub(super) fn spillable_records(paths: &PodPaths) -> Vec<PathBuf> {
+    [container_state_files(paths), vec![paths.released(), paths.file(FENCE_FILE)]].concat()
 }
 
 /// Removes a pod and all its state. Succeeds if the pod does not exist.
@@ -448,6 +464,18 @@ fn delete_pod_state(inner: &Inner, uid: &str) -> Result<(), RuntimeError> {
     // Rename first, so that a crash leaves no half-deleted pod.
     let stamp = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_nanos());
     let trash = inner.config.trash().join(format!("{uid}-{stamp}"));
-    ignore_not_found(fs::rename(&paths.directory, &trash), &context)?;
+    let spillable = spillable_records(&paths);
+    match fs::rename(&paths.directory, &trash) {
+        // Even a rename can need space. The pod's record then outlasts its data, so that a crash leaks none of that.
+        Err(error) if spill::is_out_of_space(&error) => {
+            for directory in ["volumes", CONTAINERS] {
+                ignore_not_found(sys::remove_tree(&paths.file(directory)), &context)?;
+            }
+            ignore_not_found(remove_pod_dir(&paths.directory), &context)?;
+        }
+        renamed => ignore_not_found(renamed, &context)?,
+    }
+
+    spillable.iter().for_each(|file| spill::discard(file));
     ignore_not_found(remove_pod_dir(&trash), &context)
 }

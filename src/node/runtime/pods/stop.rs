@@ -3,6 +3,7 @@
 use crate::interface::RuntimeError;
 use crate::pods::client::{self, RequestError};
 use crate::pods::events::wait_until;
+use crate::pods::full_disk;
 use crate::pods::local::Inner;
 use crate::pods::status::{self, StoredContainer};
 use crate::supervisor::protocol::{ContainerState, Request, STATE_FILE};
@@ -80,10 +81,10 @@ pub(crate) async fn stop(inner: &Arc<Inner>, uid: &str, name: &str, grace: Durat
 
             let deadline = Instant::now() + timeout;
             // Retry, because the supervisor may be restarting.
-            while let Err(RequestError::Unreachable(_)) =
-                client::call(&paths.directory, &Request::Signal { id: id.clone(), signal }).await
-            {
-                if Instant::now() >= deadline
+            while let Err(error) = client::call(&paths.directory, &Request::Signal { id: id.clone(), signal }).await {
+                if full_disk::signal(&container, signal)
+                    || !matches!(error, RequestError::Unreachable(_))
+                    || Instant::now() >= deadline
                     || wait_until(inner, RETRY_DELAY, || has_exited(&container.directory)).await
                 {
                     break;

@@ -7,7 +7,8 @@ use crate::supervisor::output::{Output, ReadOutcome};
 use crate::supervisor::protocol::{
     CONTAINERS, ContainerState, InitExit, MESSAGE_FILE, ProcessId, STATE_FILE, StartContainer,
 };
-use crate::supervisor::{log_error, record};
+use crate::supervisor::record::Placement;
+use crate::supervisor::{log_error, record, spill};
 use raftsman_sys::{self as sys, PidFd};
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -94,6 +95,7 @@ impl Container {
             return Ok(None);
         };
         if state.exit.is_some() {
+            spill::write_back(&directory.join(STATE_FILE));
             return Ok(None);
         }
 
@@ -110,7 +112,7 @@ impl Container {
             _ if is_dead => {
                 let InitExit { code, signal, at: finished_at } = state.ended.unwrap_or_else(InitExit::killed_now);
                 state.exit = Some(Exit { code, signal, oom_killed: false, finished_at, message: String::new() });
-                record::write(&directory.join(STATE_FILE), &state)?;
+                record::write_or_spill(&directory.join(STATE_FILE), &state)?;
                 return Ok(None);
             }
             Ok(None) => return Err(io::Error::new(io::ErrorKind::NotFound, format!("{START_FILE} is missing"))),
@@ -154,9 +156,13 @@ impl Container {
         Ok(Some(container))
     }
 
-    /// Persists the state.
+    /// Persists the state of a starting container. It is not spilled: after a reboot, nothing would show that it has run.
     pub(crate) fn save(&self) -> io::Result<()> {
         record::write(&self.directory.join(STATE_FILE), &self.state)
+    }
+
+    fn save_exit(&self) -> io::Result<Placement> {
+        record::write_or_spill(&self.directory.join(STATE_FILE), &self.state)
     }
 
     /// The init process.
@@ -169,7 +175,7 @@ impl Container {
         let status = InitExit { code, signal, at: SystemTime::now() };
 
         self.state.ended = Some(status);
-        if let Err(error) = self.save() {
+        if let Err(error) = self.save_exit() {
             log_error(&format!("container {}: {error}\n", self.start.id));
         }
 
@@ -236,27 +242,26 @@ impl Container {
             .is_some_and(|ended| (ended.confirmed && self.outputs.is_empty()) || Instant::now() >= ended.deadline)
     }
 
-    /// Records the container's exit.
+    /// Records the container's exit. If it is spilled, call this again until it is on disk.
     ///
     /// # Errors
     /// The write failed. The caller must retry, because `stop_container` waits for this record.
-    pub(crate) fn finish(&mut self, hierarchies: &Hierarchies) -> io::Result<()> {
+    pub(crate) fn finish(&mut self, hierarchies: &Hierarchies) -> io::Result<Placement> {
         let first = self.state.exit.is_none();
         if first {
             self.state.exit = self.collect_exit(hierarchies);
         }
 
-        if let Err(error) = self.save() {
+        let placement = self.save_exit().inspect_err(|error| {
             if first {
                 log_error(&format!("container {}: failed to record its exit, will retry: {error}\n", self.start.id));
             }
-            return Err(error);
-        }
+        })?;
 
         if let Err(error) = log::remove_work_files(&self.directory) {
             log_error(&format!("container {}: {error}\n", self.start.id));
         }
-        Ok(())
+        Ok(placement)
     }
 
     /// The exit code. Valid after [`Container::finish`].

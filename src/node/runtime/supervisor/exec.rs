@@ -10,6 +10,7 @@ use crate::supervisor::stage;
 use crate::supervisor::userns::UserNamespace;
 use libcontainer::container::builder::ContainerBuilder;
 use libcontainer::syscall::syscall::SyscallType;
+use nix::sys::memfd::{MemFdCreateFlag, memfd_create};
 use raftsman_sys as sys;
 use std::fs;
 use std::io;
@@ -78,7 +79,8 @@ fn run(
         stage::create_dirs()?;
     }
 
-    let process = tempfile::Builder::new().prefix("exec-").tempfile_in(&container.directory)?;
+    // In memory, so that probes and `preStop` hooks run on a full disk.
+    let process = fs::File::from(memfd_create(c"exec", MemFdCreateFlag::MFD_CLOEXEC).map_err(io::Error::from)?);
     serde_json::to_writer(&process, &request.process).map_err(io::Error::from)?;
 
     let [stdin, stdout, stderr] = streams.map(|stream| stream.map_or_else(dev_null, Ok));
@@ -92,7 +94,7 @@ fn run(
         .with_stderr(stderr?)
         .as_tenant()
         .with_detach(true)
-        .with_process(Some(process.path()))
+        .with_process(Some(sys::proc_fd_path(&process)))
         .build();
     drop(report);
 

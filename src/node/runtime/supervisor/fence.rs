@@ -145,7 +145,7 @@ impl Fence {
     ) -> io::Result<Self> {
         let status = FenceStatus { epoch, ..FenceStatus::default() };
         let admitted = FenceRecord { boot_id: record::boot_id(), status, volumes: VolumeFence::default() };
-        record::write(&directory.join(FENCE_FILE), &admitted)?;
+        record::write_or_spill(&directory.join(FENCE_FILE), &admitted)?;
 
         Self::open(directory, hierarchies, fencing)
     }
@@ -322,7 +322,7 @@ impl Fence {
 
     fn write_record(&self) -> io::Result<()> {
         let record = FenceRecord { boot_id: record::boot_id(), status: self.status, volumes: self.volumes.clone() };
-        record::write(&self.directory.join(FENCE_FILE), &record)
+        record::write_or_spill(&self.directory.join(FENCE_FILE), &record).map(drop)
     }
 
     fn save(&self) {

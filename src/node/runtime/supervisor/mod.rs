@@ -29,6 +29,7 @@ pub(crate) mod protocol;
 pub(crate) mod record;
 mod seccomp;
 mod server;
+pub(crate) mod spill;
 pub(crate) mod stage;
 mod userns;
 pub(crate) mod volume_fence;

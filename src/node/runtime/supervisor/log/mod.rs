@@ -12,6 +12,7 @@ mod spool;
 mod tail;
 
 use crate::supervisor::output::{Output, ReadOutcome};
+use crate::supervisor::spill::is_out_of_space;
 use file::LogFile;
 pub(crate) use file::rotated_path;
 use jiff::Timestamp;
@@ -229,10 +230,6 @@ pub(crate) fn remove_work_files(directory: &Path) -> io::Result<()> {
         }
     }
     Ok(())
-}
-
-fn is_out_of_space(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 fn format_time(time: Timestamp) -> String {

@@ -80,7 +80,7 @@ fn adopt(pod: &Path, id: &str, exits: &[ReportedExit]) -> io::Result<Option<Cont
         && let Some(exit) = exits.iter().find(|exit| state.process == Some(exit.process))
     {
         state.ended = Some(InitExit { code: exit.code, signal: exit.signal, at: exit.at });
-        record::write(&state_file, &state)?;
+        record::write_or_spill(&state_file, &state)?;
     }
     Container::adopt(pod, id)
 }

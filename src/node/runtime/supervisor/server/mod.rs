@@ -14,6 +14,7 @@ use crate::supervisor::fence::Fence;
 use crate::supervisor::log::Stream;
 use crate::supervisor::namespaces::Sandbox;
 use crate::supervisor::protocol::{BootConfig, CONTAINERS, PROCESS_FILE, ProcessId, REVISION, Reply, Request, SOCKET};
+use crate::supervisor::record::Placement;
 use crate::supervisor::userns::UserNamespace;
 use crate::supervisor::{log, log_error, record};
 use adoption::PendingAdoptions;
@@ -21,7 +22,7 @@ use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use raftsman_sys as sys;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::RawFd;
@@ -92,7 +93,8 @@ enum Token {
 ///
 /// The exit status is written to the container's state file before the process is reaped, so that a crash in between
 /// cannot lose it. The server then drains the remaining output, records the final status, and tells attached clients and
-/// subscribers. If that record cannot be written, the container stays and the write is retried on every tick.
+/// subscribers. On a full disk that record is [spilled](super::spill), which counts as recorded. Until it is on disk, the
+/// container stays and the write is retried on every tick.
 ///
 /// # When the agent fails
 ///
@@ -121,6 +123,8 @@ pub(crate) struct Server {
     next_connection: u64,
     abandoned: AbandonedOutputs,
     containers: BTreeMap<String, Container>,
+    /// The IDs of those whose exit is spilled and has been announced.
+    spilled: BTreeSet<String>,
     adoptions: PendingAdoptions,
     fence: Option<Fence>,
     processes: SupervisorProcesses,
@@ -186,6 +190,7 @@ impl Server {
             next_connection: 0,
             abandoned: AbandonedOutputs::default(),
             containers,
+            spilled: BTreeSet::new(),
             adoptions,
             fence,
             processes,
@@ -364,15 +369,21 @@ impl Server {
             self.containers.iter().filter(|(_, container)| container.is_finished()).map(|(id, _)| id.clone()).collect();
         for id in finished {
             let Some(container) = self.containers.get_mut(&id) else { continue };
-            // Retry a failed write later, unless the host is shutting down.
-            if container.finish(&self.hierarchies).is_err() && self.shutdown_since.is_none() {
-                continue;
-            }
-
+            let placement = container.finish(&self.hierarchies).ok();
             let code = container.exit_code();
-            self.containers.remove(&id);
-            self.detach_all(&id, code);
-            self.notify_subscribers();
+
+            // Retry until the exit is on disk, unless the host is shutting down.
+            let is_news = if placement == Some(Placement::Disk) || self.shutdown_since.is_some() {
+                self.containers.remove(&id);
+                !self.spilled.remove(&id)
+            } else {
+                placement.is_some() && self.spilled.insert(id.clone())
+            };
+
+            if is_news {
+                self.detach_all(&id, code);
+                self.notify_subscribers();
+            }
         }
 
         for connection in self.connections.values_mut() {

@@ -159,6 +159,9 @@ impl Server {
     }
 
     fn remove(&mut self, id: &str, group: &str) -> Result<Reply, StartFailure> {
+        if self.spilled.remove(id) {
+            self.containers.remove(id);
+        }
         if self.containers.contains_key(id) {
             return Err(StartFailure { code: 128, message: format!("container {id} is running") });
         }

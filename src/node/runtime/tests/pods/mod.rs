@@ -3,6 +3,7 @@
 mod app_armor;
 mod bench;
 mod common;
+mod full_disk;
 mod isolation;
 mod lifecycle;
 mod netns;
