@@ -26,6 +26,7 @@ mod plan;
 mod plugins;
 mod pod_worker;
 mod probe;
+mod reservations;
 mod resolv_conf;
 mod service;
 mod span;

@@ -13,15 +13,15 @@ use k8s_openapi::api::core::v1::Pod;
 use parking_lot::RwLock;
 use raftsman_config::HostConfig;
 use raftsman_logs::store::Store as LogStore;
-use raftsman_node_host::pressure::{Condition, PressureConditions, Signal, observe};
+use raftsman_node_host::pressure::{Condition, Observations, PressureConditions, Signal, observe};
 use raftsman_node_host::{image_dir, state_dir};
 use raftsman_node_monitoring::metrics::OperationMetrics;
 use raftsman_node_objects::cache::ObjectCache;
 use raftsman_node_objects::pod::{has_started, is_terminal};
 use raftsman_node_volumes::{shared_writable_paths, usage};
-use raftsman_runtime::interface::{ContainerPhase, Images, PodUsage, Pods};
+use raftsman_runtime::interface::{ContainerPhase, Images, NodeUsage, PodUsage, Pods, RuntimeError};
 use raftsman_util::panic_guard::try_catch_blocking;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -33,7 +33,7 @@ use tokio::time::{Instant, sleep, timeout};
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// Used while a signal is close to its threshold.
 const FAST_POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How long to wait for an evicted pod to stop before evicting another.
+/// How long to wait for an evicted pod to free its resources before evicting another.
 const POD_CLEANUP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of files counted per directory of a pod.
 const MAX_ENTRIES: usize = 200_000;
@@ -64,6 +64,7 @@ impl EvictionManager {
     pub async fn run(self) {
         let mut tracker = ThresholdTracker::new(&self.config.kubelet);
         let start = Instant::now();
+        let mut evicted = HashSet::new();
 
         while !tracker.is_empty() && !self.sender.is_closed() {
             let evaluation = self.poll(&mut tracker, start).await;
@@ -78,7 +79,7 @@ impl EvictionManager {
                 continue;
             }
 
-            if !self.evict(&shortage).await {
+            if !self.evict(&shortage, &mut evicted).await {
                 sleep(POLL_INTERVAL).await;
             }
         }
@@ -89,7 +90,11 @@ impl EvictionManager {
         let pods = state_dir(config);
         let images = image_dir(config);
         // Signals that cannot be observed are not evaluated.
-        let observations = try_catch_blocking(move || observe(&pods, &images)).await.unwrap_or_default();
+        let mut observations = try_catch_blocking(move || observe(&pods, &images)).await.unwrap_or_default();
+        if let Ok(usage) = self.pods.node_usage().await {
+            cap_available_memory(&mut observations, usage);
+        }
+
         let evaluation = tracker.evaluate(&observations, start.elapsed());
         self.publish_conditions(&evaluation.conditions);
         evaluation
@@ -131,9 +136,12 @@ impl EvictionManager {
         }
     }
 
-    /// Evicts one pod and waits for it to stop. Returns false if no pod can be evicted.
-    async fn evict(&self, shortage: &Shortage) -> bool {
-        let Some(candidate) = select_victim(self.candidates(shortage.signal).await, shortage.signal) else {
+    /// Evicts one pod and waits for it to free its resources. Returns false if no pod can be evicted.
+    ///
+    /// `evicted` has the UIDs of earlier victims. Their phase does not show it while the masters are down, as a full disk
+    /// may have caused.
+    async fn evict(&self, shortage: &Shortage, evicted: &mut HashSet<String>) -> bool {
+        let Some(candidate) = select_victim(self.candidates(shortage.signal, evicted).await, shortage.signal) else {
             tracing::error!(resource = shortage.signal.resource(), "eviction threshold met, but no pod can be evicted");
             return false;
         };
@@ -154,15 +162,20 @@ impl EvictionManager {
 
         self.metrics.record_eviction(shortage.signal);
         // If the pod does not stop in time, the next one is evicted.
-        let _ = timeout(POD_CLEANUP_TIMEOUT.saturating_add(max_grace), wait_for_exit(self.pods.as_ref(), &[uid])).await;
+        let _ =
+            timeout(POD_CLEANUP_TIMEOUT.saturating_add(max_grace), wait_for_release(self.pods.as_ref(), &uid)).await;
+        evicted.insert(uid);
         true
     }
 
-    async fn candidates(&self, signal: Signal) -> Vec<Candidate> {
+    /// A terminating pod is a candidate too, because it can go on filling the node throughout its grace period.
+    async fn candidates(&self, signal: Signal, evicted: &mut HashSet<String>) -> Vec<Candidate> {
+        let earlier = std::mem::take(evicted);
         let mut pods: Vec<Arc<Pod>> = Vec::new();
         for (_, pod) in self.cache.read().pods() {
-            let finished = pod.status.as_ref().is_some_and(is_terminal) || pod.metadata.deletion_timestamp.is_some();
-            if has_started(pod) && !finished && !is_critical(pod) {
+            if let Some(uid) = pod.metadata.uid.as_ref().filter(|uid| earlier.contains(*uid)) {
+                evicted.insert(uid.clone());
+            } else if has_started(pod) && !pod.status.as_ref().is_some_and(is_terminal) && !is_critical(pod) {
                 pods.push(Arc::clone(pod));
             }
         }
@@ -211,6 +224,14 @@ impl EvictionManager {
     }
 }
 
+/// Pods can get no more than their common limit leaves, so that they are evicted by rank before the kernel kills any. This is
+/// the kubelet's signal `allocatableMemory.available`.
+pub(super) fn cap_available_memory(observations: &mut Observations, usage: NodeUsage) {
+    if let (Some(memory), Some(limit)) = (observations.get_mut(&Signal::Memory), usage.memory_limit) {
+        memory.available = memory.available.min(limit.saturating_sub(usage.working_set));
+    }
+}
+
 fn memory_or_pid_usage(pod: Option<&PodUsage>, signal: Signal) -> (Option<u64>, Vec<(String, u64)>) {
     let Some(pod) = pod else { return (None, Vec::new()) };
     if signal == Signal::Pids {
@@ -218,6 +239,18 @@ fn memory_or_pid_usage(pod: Option<&PodUsage>, signal: Signal) -> (Option<u64>, 
     }
     let containers = pod.containers.iter().map(|container| (container.name.clone(), container.usage.memory)).collect();
     (Some(pod.usage.memory), containers)
+}
+
+/// Waits until the pod's files are gone. Its exit alone frees no disk space, so the next pod would be evicted needlessly.
+async fn wait_for_release(pods: &dyn Pods, uid: &str) {
+    let mut events = pods.events();
+    loop {
+        match pods.pod(uid).await {
+            Ok(pod) if pod.released => return,
+            Err(RuntimeError::NotFound(_)) => return,
+            _ => drop(timeout(FAST_POLL_INTERVAL, events.recv()).await),
+        }
+    }
 }
 
 /// Waits until no container of these pods is running.

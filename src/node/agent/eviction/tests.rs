@@ -1,11 +1,13 @@
 //! Tests for eviction thresholds, pod ranking and admission under pressure.
 
+use super::manager::cap_available_memory;
 use super::rank::{Candidate, eviction_message, select_victim};
 use super::thresholds::{Shortage, ThresholdTracker};
 use super::{is_critical, pressure_rejection};
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_config::KubeletConfig;
 use raftsman_node_host::pressure::{Condition, Observation, Observations, Signal};
+use raftsman_runtime::interface::NodeUsage;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +20,18 @@ fn string_map(pairs: &[(&str, &str)]) -> std::collections::BTreeMap<String, Stri
 
 fn memory(available: u64) -> Observations {
     [(Signal::Memory, Observation { available: available * MI, capacity: 1000 * MI })].into()
+}
+
+#[test]
+fn available_memory_is_the_lesser_of_the_machines_and_the_pods() {
+    for (limit, expected) in [(None, 500), (Some(900 * MI), 500), (Some(300 * MI), 50)] {
+        let mut observations = memory(500);
+        let usage = NodeUsage { working_set: 250 * MI, memory_limit: limit, ..NodeUsage::default() };
+
+        cap_available_memory(&mut observations, usage);
+
+        assert_eq!(observations, memory(expected));
+    }
 }
 
 #[test]

@@ -3,14 +3,14 @@
 use super::first_sync::waits_for_sync;
 use super::next_step::{NextStep, next_step};
 use super::restart::{RestartAll, restart_all_time};
-use super::stop::{grace_period, plan_stop, stop_all};
+use super::stop::{EVICTED, grace_period, is_evicted, plan_stop, stop_all};
 use super::{
     EventMessage, ImageState, Instance, Plan, PlanInput, PodAction, PodEvent, PodWorkerState, Rejection, StopCause,
     VolumeState, instances, pull_error_period, resize,
 };
 use crate::spec::forbidden_sysctl;
 use k8s_openapi::api::core::v1::Container;
-use raftsman_node_objects::pod::{ContainerKind, Containers, is_terminal};
+use raftsman_node_objects::pod::{ContainerKind, Containers, is_static, is_terminal};
 use raftsman_node_objects::time::{duration_from_secs, saturating_add};
 use std::time::Duration;
 
@@ -57,11 +57,20 @@ pub fn plan(input: &PlanInput<'_>) -> Plan {
     } else if let Some(Rejection { reason, message: detail }) = rejection(input).filter(|_| input.observed.is_none()) {
         emit_event(&mut plan, None, EventMessage::rejected(reason.clone(), detail.clone()), 0);
         plan.push(PodAction::MarkTerminal { reason, message: format!("Pod was rejected: {detail}") });
+    } else if was_evicted_by_earlier_agent(input) {
+        let message =
+            "The node was low on resources, and evicted the pod while the masters were unavailable.".to_owned();
+        plan.push(PodAction::MarkTerminal { reason: EVICTED.to_owned(), message });
     } else if !waits_for_sync(input) {
         plan_running(input, &mut plan);
     }
 
     plan
+}
+
+/// A released pod cannot run again, so it must fail unless its containers already give it a terminal phase.
+fn was_evicted_by_earlier_agent(input: &PlanInput<'_>) -> bool {
+    input.observed.is_some_and(|pod| pod.released) && !input.unsynced && !is_terminal(&super::status(input))
 }
 
 /// Why the node rejects this pod, if it does.
@@ -103,12 +112,16 @@ fn is_removable(input: &PlanInput<'_>, plan: &mut Plan) -> bool {
     deadline <= input.now
 }
 
-/// Releases the resources of a stopped pod once the masters have stored its terminal phase.
+/// Releases the resources of a stopped pod once the masters have stored its terminal phase. An evicted pod does not wait for
+/// that, because the masters may need the disk space that it holds.
 fn plan_release(input: &PlanInput<'_>, plan: &mut Plan) {
     // The runtime may have released the pod although a driver has yet to unmount its volumes.
     let retained = input.observed.is_some_and(|pod| !pod.released || input.state.release_error.is_some());
+    // A static pod keeps its UID, and the next agent runs it again.
+    let has_ended = has_terminal_phase(input) || (is_evicted(input) && !is_static(input.pod));
+
     if retained
-        && has_terminal_phase(input)
+        && has_ended
         && is_removable(input, plan)
         && is_retry_due(input.state.release_error.as_ref(), input, plan)
     {

@@ -17,8 +17,12 @@ const MIN_SIDECAR_GRACE_PERIOD: Duration = Duration::from_secs(2);
 /// period.
 const STOP_TOLERANCE_PERIOD: Duration = Duration::from_secs(1);
 
+pub(super) fn is_evicted(input: &PlanInput<'_>) -> bool {
+    input.state.terminal.as_ref().is_some_and(|(reason, _)| reason == EVICTED)
+}
+
 pub(super) fn grace_period(input: &PlanInput<'_>) -> Duration {
-    let evicted = input.state.terminal.as_ref().is_some_and(|(reason, _)| reason == EVICTED);
+    let evicted = is_evicted(input);
     let max = input
         .state
         .termination

@@ -119,7 +119,7 @@ impl PodLimits {
 }
 
 /// Converts `cpu.shares` (2 to 262,144) to `cpu.weight` (1 to 10,000), as in KEP-2254.
-fn weight(shares: u64) -> u64 {
+pub(super) fn weight(shares: u64) -> u64 {
     1 + (shares.clamp(2, 262_144) - 2) * 9_999 / 262_142
 }
 

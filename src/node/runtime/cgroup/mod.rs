@@ -10,12 +10,14 @@ mod freezer;
 mod huge_pages;
 mod limits;
 mod mounts;
+mod parent;
 
 pub(crate) use console::deny_console;
 pub(crate) use freezer::Freezer;
 pub(crate) use huge_pages::limit_huge_pages;
 pub(crate) use limits::PodLimits;
 pub(crate) use mounts::{Controller, Hierarchies, cgroup_path};
+pub(crate) use parent::{limit_node, node_usage};
 
 use std::fs;
 use std::io;

@@ -4,6 +4,7 @@ mod container;
 mod error;
 mod fence;
 mod images;
+mod node;
 mod peers;
 mod pod;
 mod pods;
@@ -18,6 +19,7 @@ pub use container::{
 pub use error::RuntimeError;
 pub use fence::{FenceStatus, FencedVolume, FencingLease};
 pub use images::{GcPolicy, GcResult, ImageConfig, ImageInfo, Images, ResolvedImage, Tenant};
+pub use node::{NodeLimit, NodeUsage};
 pub use peers::{BlobStream, ImagePeers};
 pub use pod::{PodSpec, PodStatus, QosClass};
 pub use pods::{DeletedFile, DeletedFiles, Pods, RuntimeEvent};

@@ -2,7 +2,7 @@
 
 use crate::interface::{
     AttachIo, ContainerSpec, CounterScope, CounterSource, ExecRequest, FencedVolume, FencingLease, LogOptions,
-    MachineUsage, PodSpec, PodStatus, Resize, RuntimeError,
+    MachineUsage, NodeLimit, NodeUsage, PodSpec, PodStatus, Resize, RuntimeError,
 };
 use bytes::Bytes;
 use futures::stream::BoxStream;
@@ -109,6 +109,12 @@ pub trait Pods: Send + Sync + 'static {
 
     /// Resource usage of the host and its pods. Sampled on demand: the first call after an idle period takes a second.
     async fn usage(&self) -> Result<MachineUsage, RuntimeError>;
+
+    /// What all pods use together, and their limits.
+    async fn node_usage(&self) -> Result<NodeUsage, RuntimeError>;
+
+    /// Limits all pods together. The limit outlasts the agent.
+    async fn limit_node(&self, limit: NodeLimit) -> Result<(), RuntimeError>;
 
     /// A reader of cumulative counters. Does no I/O.
     fn counter_source(&self, scope: CounterScope<'_>) -> Box<dyn CounterSource>;

@@ -4,7 +4,7 @@ use crate::cgroup::{self, Hierarchies};
 use crate::images::{ImageStore, io_error};
 use crate::interface::{
     AttachIo, ContainerSpec, CounterScope, CounterSource, DeletedFiles, ExecRequest, FencedVolume, FencingLease,
-    LogOptions, MachineUsage, PodSpec, PodStatus, Pods, Resize, RuntimeError, RuntimeEvent,
+    LogOptions, MachineUsage, NodeLimit, NodeUsage, PodSpec, PodStatus, Pods, Resize, RuntimeError, RuntimeEvent,
 };
 use crate::pods::client::{self, RequestError};
 use crate::pods::config::{PodsConfig, is_overlay_safe, is_safe_name};
@@ -347,6 +347,25 @@ impl Pods for LocalPods {
             .await
         };
         self.inner.sampler.usage(read).await
+    }
+
+    async fn node_usage(&self) -> Result<NodeUsage, RuntimeError> {
+        let inner = self.inner.clone();
+
+        crate::images::blocking(move || {
+            cgroup::node_usage(&inner.hierarchies, &inner.config.cgroup_parent).map_err(io_error("usage of all pods"))
+        })
+        .await
+    }
+
+    async fn limit_node(&self, limit: NodeLimit) -> Result<(), RuntimeError> {
+        let inner = self.inner.clone();
+
+        crate::images::blocking(move || {
+            cgroup::limit_node(&inner.hierarchies, &inner.config.cgroup_parent, limit)
+                .map_err(io_error("limit all pods"))
+        })
+        .await
     }
 
     fn counter_source(&self, scope: CounterScope<'_>) -> Box<dyn CounterSource> {

@@ -5,8 +5,8 @@ use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use raftsman_runtime::interface::{
     AttachIo, ContainerPhase, ContainerSpec, ContainerStatus, CounterScope, CounterSource, DeletedFiles, ExecRequest,
-    Exit, FenceStatus, FencedVolume, FencingLease, LogOptions, MachineUsage, PodSpec, PodStatus, Pods, Resize,
-    RuntimeError, RuntimeEvent, Usage,
+    Exit, FenceStatus, FencedVolume, FencingLease, LogOptions, MachineUsage, NodeLimit, NodeUsage, PodSpec, PodStatus,
+    Pods, Resize, RuntimeError, RuntimeEvent, Usage,
 };
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -35,6 +35,7 @@ pub struct FakePods {
     /// The UIDs passed to `pod`.
     pub polled: Mutex<Vec<String>>,
     pub lease: Mutex<FencingLease>,
+    pub node_usage: Mutex<NodeUsage>,
     /// The mount points of the fenced volumes.
     pub fenced_volumes: Mutex<Vec<PathBuf>>,
     /// The next start fails because the image was removed.
@@ -57,6 +58,7 @@ impl FakePods {
             fail_name_lookups: Mutex::default(),
             polled: Mutex::default(),
             lease: Mutex::default(),
+            node_usage: Mutex::default(),
             fenced_volumes: Mutex::default(),
             image_gone: Default::default(),
             events: broadcast::Sender::new(64),
@@ -263,6 +265,19 @@ impl Pods for FakePods {
     async fn usage(&self) -> Result<MachineUsage, RuntimeError> {
         let machine = Usage { cpu_total: 15_000_000, cpu_rate: 1_000_000, memory: 4096 };
         Ok(MachineUsage { time: SystemTime::now(), window: Duration::from_secs(15), machine, pods: Vec::new() })
+    }
+
+    async fn node_usage(&self) -> Result<NodeUsage, RuntimeError> {
+        Ok(*self.node_usage.lock())
+    }
+
+    async fn limit_node(&self, limit: NodeLimit) -> Result<(), RuntimeError> {
+        match limit {
+            NodeLimit::Memory(bytes) => self.node_usage.lock().memory_limit = bytes,
+            NodeLimit::Pids(count) => self.node_usage.lock().pids_limit = count,
+            NodeLimit::CpuShares(_) => {}
+        }
+        Ok(())
     }
 
     fn counter_source(&self, scope: CounterScope<'_>) -> Box<dyn CounterSource> {

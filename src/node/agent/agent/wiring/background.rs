@@ -13,12 +13,14 @@ use crate::network::{
 };
 use crate::node_status::{StatusReporter, report_csi_drivers};
 use crate::plugins::{register_plugins, serve_device_plugins, serve_pod_resources};
+use crate::reservations::{ReservationEnforcer, Reservations};
 use crate::service::UsageHistory;
 use crate::stream::{CertificateRenewer, Client, SyncEvent};
 use raftsman_config::Role;
 use raftsman_logs::collect::ContainerCollector;
 use raftsman_logs::replicate::{self, CopyTargets};
 use raftsman_node_devices::PodResourcesService;
+use raftsman_node_host::pressure::pid_capacity;
 use raftsman_node_objects::cache::Change;
 use std::sync::Arc;
 use tokio::sync::Mutex;
@@ -177,6 +179,14 @@ impl Wiring {
             sender: sync_events,
         };
         tasks.supervise("node-eviction", eviction, EvictionManager::run);
+
+        let enforcer = ReservationEnforcer {
+            reservations: Reservations::new(&self.config.kubelet, &self.machine, pid_capacity()),
+            pods: Arc::clone(&self.deps.pods),
+            cache: Arc::clone(&self.cache),
+            events: self.events.clone(),
+        };
+        tasks.supervise("node-reservations", enforcer, ReservationEnforcer::run);
 
         let state = (history, Arc::clone(&self.deps.pods), Arc::clone(&self.pod_inventory));
         tasks.supervise("node-usage-history", state, |(history, runtime, inventory)| async move {

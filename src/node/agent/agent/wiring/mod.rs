@@ -13,6 +13,7 @@ use crate::events::EventRecorder;
 use crate::fencing::{LeaseEpochs, LeaseRenewer, LeaseState, NodeFencing};
 use crate::network::{ClusterAddresses, HostPortTable, NetworkStatus, PolicyEnforcer};
 use crate::node_status::StatusTrigger;
+use crate::reservations::add_default_reservations;
 use crate::static_pods::Sources;
 use crate::stream::Client;
 use parking_lot::RwLock;
@@ -20,7 +21,7 @@ use raftsman_config::HostConfig;
 use raftsman_logs::collect::ContainerCollector;
 use raftsman_logs::host::HostLogs;
 use raftsman_node_devices::DeviceManager;
-use raftsman_node_host::pressure::PressureConditions;
+use raftsman_node_host::pressure::{PressureConditions, pid_capacity};
 use raftsman_node_host::{KubeletDir, MachineInfo, state_dir};
 use raftsman_node_monitoring::ServiceSyncs;
 use raftsman_node_monitoring::metrics::PodInventory;
@@ -65,7 +66,7 @@ struct NetworkParts {
 impl Wiring {
     /// Inspects the machine and loads the checkpoints of devices. Starts no task.
     pub(super) fn new(
-        config: HostConfig,
+        mut config: HostConfig,
         deps: Dependencies,
         client: &Client,
         cache: Arc<RwLock<ObjectCache>>,
@@ -74,6 +75,7 @@ impl Wiring {
         logs: HostLogs,
     ) -> Self {
         let machine = MachineInfo::detect(&state_dir(&config));
+        add_default_reservations(&mut config.kubelet, &config.roles, machine.memory, pid_capacity());
         let events = EventRecorder::new(config.name.clone(), Arc::clone(&client.outbox));
 
         let kubelet = KubeletDir::new(config.kubelet_dir.clone());

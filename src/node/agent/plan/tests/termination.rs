@@ -64,12 +64,23 @@ fn active_deadline_terminates_pod() {
 }
 
 #[test]
-fn evicted_pod_is_stopped_at_once() {
+fn evicted_pod_is_stopped_and_released_at_once() {
     let pod = simple_pod("Always");
     let mut state = prepared(&[]);
     state.terminal = Some((crate::plan::EVICTED.to_owned(), "too large".to_owned()));
     assert_eq!(plan_with(vec![running("c", 0, 0)], &state, &pod, 60), ["stop c 1"]);
-    assert_eq!(plan_with(vec![exited("c", 0, 0, 61, 143)], &state, &pod, 62), [""; 0]);
+    assert_eq!(plan_with(vec![exited("c", 0, 0, 61, 143)], &state, &pod, 62), ["release"]);
+}
+
+#[test]
+fn released_pod_fails_if_its_eviction_was_never_stored() {
+    let released = |code| PodStatus { released: true, ready: false, ..sandbox(vec![exited("c", 0, 0, 61, code)]) };
+    let state = prepared(&[]);
+
+    assert_eq!(plan_summary(&simple_pod("Always"), Some(&released(143)), &state, 62), ["end Evicted"]);
+
+    let after_restore = plan_summary(&simple_pod("Never"), Some(&released(0)), &state, 62);
+    assert!(!after_restore.contains(&"end Evicted".to_owned()), "the pod has succeeded");
 }
 
 #[test]
