@@ -9,6 +9,7 @@ mod capacity;
 mod limits;
 mod machine;
 mod monitor;
+mod release;
 mod reserve;
 mod space;
 mod store;

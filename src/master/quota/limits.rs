@@ -20,6 +20,9 @@ const SNAPSHOTS_PER_LOG: u64 = 8;
 /// Log segments that take disk space while they may be empty: the current one, a prepared one, and the spares.
 const EMPTY_SEGMENTS: u64 = 4;
 
+/// The part of the reserve that a pod may take, probe by probe, in its first quarter of an hour on a full disk.
+const PROBE_ALLOWANCE: u64 = 12 * MIB;
+
 /// Maximum bytes of history that a leader keeps.
 pub(crate) const MAX_HISTORY: u64 = 256 * MIB;
 
@@ -91,10 +94,12 @@ impl Limits {
         2 * self.headroom(data)
     }
 
-    /// The size of the [reserve file](super::Reserve), which holds disk space that a master frees when it starts on a
-    /// full disk. It covers a new segment and a snapshot, and is rounded up so that the file is seldom resized.
+    /// The size of the [reserve file](super::Reserve), which holds disk space that a master frees on a full disk. It covers a
+    /// new segment, a snapshot, and the probes that are lost first. It is rounded up so that the file is seldom resized.
     pub(crate) fn reserve(self, data: u64) -> u64 {
-        (self.segment() + self.snapshot(data)).next_multiple_of(4 * MIB).min(self.disk / QUOTA_DIVISOR)
+        (self.segment() + self.snapshot(data) + PROBE_ALLOWANCE)
+            .next_multiple_of(4 * MIB)
+            .min(self.disk / QUOTA_DIVISOR)
     }
 }
 

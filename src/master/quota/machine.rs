@@ -20,6 +20,11 @@ impl DiskSpace {
     }
 }
 
+/// `None` if the path is absent or its file system has no fixed number of inodes. Blocks.
+pub(crate) fn free_inodes(path: &Path) -> Option<u64> {
+    nix::sys::statvfs::statvfs(path).ok().filter(|stat| stat.files() > 0).map(|stat| stat.files_available())
+}
+
 /// The machine's memory, or the lowest limit of this process's cgroup (v1 or v2) and its ancestors. `root` is `/`.
 pub(crate) fn memory_limit(root: &Path) -> Option<u64> {
     let read = |path: &Path| std::fs::read_to_string(path).unwrap_or_default();

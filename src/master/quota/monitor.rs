@@ -5,6 +5,7 @@ use crate::limits::Limits;
 use crate::machine::DiskSpace;
 use crate::space::Space;
 use crate::{QuotaStore, Reserve};
+use parking_lot::Mutex;
 use raftsman_state::store::{Store, StoreError};
 use raftsman_store::RaftStore;
 use std::convert::Infallible;
@@ -89,6 +90,7 @@ impl Monitor {
 
     async fn measure(&self, disk: &DiskState) -> Infallible {
         let mut revisions = self.store.revisions();
+        let reserve = Arc::new(Mutex::new(Reserve::new(&self.directory, self.limits)));
         let mut reserve_failed = false;
         loop {
             if let Some(space) = self.space(disk).await {
@@ -97,12 +99,12 @@ impl Monitor {
                 self.store.keep_log_short(reclaim);
                 disk.reclaim.send_replace(reclaim);
 
-                let reserve = Reserve::new(&self.directory, self.limits);
+                let reserve = Arc::clone(&reserve);
                 if let Ok(reserved) =
-                    tokio::task::spawn_blocking(move || reserve.maintain(space.data, space.free)).await
+                    tokio::task::spawn_blocking(move || reserve.lock().maintain(space.data, space.free)).await
                 {
                     if let (Err(error), false) = (&reserved, reserve_failed) {
-                        tracing::warn!(%error, "cannot allocate the store's reserve file");
+                        tracing::warn!(%error, "cannot allocate or release the store's reserve");
                     }
                     reserve_failed = reserved.is_err();
                 }

@@ -1,51 +1,156 @@
-//! The reserve file: disk space set aside so that a master whose disk has filled up can start again and serve deletes.
+//! The reserve: disk space and inodes set aside, so that a master whose disk has filled up can go on and serve deletes.
 
-use crate::limits::Limits;
-use crate::machine::DiskSpace;
-use std::fs::OpenOptions;
+use crate::limits::{Limits, MIB};
+use crate::machine::{DiskSpace, free_inodes};
+use crate::release::{ReleasePlanner, Step};
+use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
 
-/// The file `reserve` in the store's directory.
-#[derive(Debug, Clone)]
+const PROBE_BYTES: u64 = MIB;
+
+/// Enough for the files that RocksDB creates when it opens and flushes, a snapshot, and a few segments of the log.
+const RESERVED_INODES: u64 = 128;
+const NEEDED_INODES: u64 = 32;
+const PROBE_INODES: u64 = 8;
+
+/// The kernel has no notification for free space.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The file `reserve` in the store's directory, and the empty files in `reserve-inodes` beside it.
+///
+/// On a full disk they are released as soon as nothing else would take their place (see [`crate::release`]), and they are
+/// allocated again once the disk has room.
+#[derive(Debug)]
 pub struct Reserve {
     directory: PathBuf,
     limits: Limits,
+    bytes: ReleasePlanner,
+    inodes: ReleasePlanner,
 }
 
 impl Reserve {
     pub fn new(directory: &Path, limits: Limits) -> Self {
-        Self { directory: directory.to_owned(), limits }
+        Self {
+            directory: directory.to_owned(),
+            limits,
+            bytes: ReleasePlanner::new(PROBE_BYTES),
+            inodes: ReleasePlanner::new(PROBE_INODES),
+        }
     }
 
-    fn path(&self) -> PathBuf {
+    fn file(&self) -> PathBuf {
         self.directory.join("reserve")
     }
 
-    /// Frees the reserve if the disk is low. Call it before the store opens. Blocks.
+    fn inode_dir(&self) -> PathBuf {
+        self.directory.join("reserve-inodes")
+    }
+
+    fn held_bytes(&self) -> u64 {
+        fs::metadata(self.file()).map_or(0, |metadata| metadata.len())
+    }
+
+    /// The files are numbered from 0 without gaps, so that one lookup tells whether there are this many.
+    fn holds_inodes(&self, count: u64) -> bool {
+        self.inode_dir().join((count - 1).to_string()).exists()
+    }
+
+    /// Releases the reserve if the disk is low. Call it before the store opens.
     ///
-    /// It is not freed while the master runs, because whatever fills the disk would take that space too.
-    pub fn release_if_needed(&self) {
-        if let Some(disk) = DiskSpace::from_path(&self.directory) {
-            self.release_at(disk.free);
+    /// While the disk is full and something keeps writing to it, this waits: the store could not open, and would lose its reserve.
+    pub async fn make_room(mut self) {
+        let needed = self.limits.reserve(u64::MAX);
+        let wanted = self.limits.headroom(self.limits.quota).max(needed);
+        let mut has_warned = false;
+
+        while let Some(DiskSpace { free, .. }) = DiskSpace::from_path(&self.directory) {
+            let lacks_bytes = free < needed && self.held_bytes() > 0;
+            let lacks_inodes =
+                free_inodes(&self.directory).is_some_and(|free| free < NEEDED_INODES) && self.holds_inodes(1);
+
+            if let Err(error) = self.release(free, wanted) {
+                tracing::warn!(%error, "cannot release the store's reserve");
+                return;
+            }
+            if !(lacks_bytes || lacks_inodes || self.is_probing()) {
+                return;
+            }
+
+            if !std::mem::replace(&mut has_warned, true) {
+                tracing::warn!(
+                    directory = %self.directory.display(),
+                    "the store's disk is nearly full; the master starts once it has room or nothing keeps filling it"
+                );
+            }
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    fn release_at(&self, free: u64) {
-        if free >= self.limits.headroom(self.limits.quota) {
-            return;
-        }
-        match std::fs::remove_file(self.path()) {
-            Ok(()) => tracing::warn!(free, "the store's disk is nearly full; released the reserve file"),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => tracing::warn!(%error, "cannot release the store's reserve file"),
-        }
+    fn is_probing(&self) -> bool {
+        self.bytes.is_probing() || self.inodes.is_probing()
     }
 
-    /// Sizes the file for `data` bytes of objects and history, but never grows it into the disk's headroom. Blocks.
-    pub(crate) fn maintain(&self, data: u64, free: u64) -> io::Result<()> {
-        let size = std::fs::metadata(self.path()).map_or(0, |metadata| metadata.len());
+    /// Releases the reserve of a running master whose next log segment would not fit. Otherwise sizes it for `data` bytes of
+    /// objects and history. Blocks.
+    pub(crate) fn maintain(&mut self, data: u64, free: u64) -> io::Result<()> {
+        self.release(free, self.limits.segment())?;
+        if self.is_probing() {
+            return Ok(());
+        }
+
+        self.resize_file(data, free)?;
+        self.allocate_inodes()
+    }
+
+    /// Takes the next step towards a release, if fewer than `needed` bytes or too few inodes are free.
+    fn release(&mut self, free: u64, needed: u64) -> io::Result<()> {
+        let now = Instant::now();
+
+        let held = self.held_bytes();
+        match self.bytes.next(now, free, if held > 0 { needed } else { 0 }) {
+            Step::Keep => {}
+            Step::Probe => self.truncate(held.saturating_sub(PROBE_BYTES))?,
+            Step::Release => {
+                self.truncate(0)?;
+                tracing::warn!(free, "the store's disk is nearly full; released the reserve file");
+            }
+        }
+
+        let Some(free) = free_inodes(&self.directory) else { return Ok(()) };
+        let needed = if self.holds_inodes(1) { NEEDED_INODES } else { 0 };
+        match self.inodes.next(now, free, needed) {
+            Step::Keep => {}
+            Step::Probe => self.remove_inodes(PROBE_INODES)?,
+            Step::Release => {
+                self.remove_inodes(RESERVED_INODES)?;
+                tracing::warn!(free, "the store's disk is out of inodes; released the reserved ones");
+            }
+        }
+
+        Ok(())
+    }
+
+    fn truncate(&self, bytes: u64) -> io::Result<()> {
+        let file = OpenOptions::new().write(true).open(self.file())?;
+        file.set_len(bytes)?;
+
+        // A journaling file system reuses blocks only after their release is committed.
+        file.sync_all()
+    }
+
+    fn remove_inodes(&self, count: u64) -> io::Result<()> {
+        let files = (0..RESERVED_INODES).rev().map(|number| self.inode_dir().join(number.to_string()));
+
+        files.filter(|file| file.exists()).take(count as usize).try_for_each(fs::remove_file)
+    }
+
+    /// Never grows the file into the disk's headroom.
+    fn resize_file(&self, data: u64, free: u64) -> io::Result<()> {
+        let size = self.held_bytes();
         let wanted = self.limits.reserve(data);
         let too_large = size > 2 * wanted || size > self.limits.reserve(u64::MAX);
         let can_grow = size < wanted && free >= wanted - size + self.limits.headroom(data) / 4 * 5;
@@ -53,38 +158,51 @@ impl Reserve {
             return Ok(());
         }
 
-        let file = OpenOptions::new().write(true).create(true).truncate(false).open(self.path())?;
+        let file = OpenOptions::new().write(true).create(true).truncate(false).open(self.file())?;
         if too_large {
             return file.set_len(wanted);
         }
         Ok(nix::fcntl::posix_fallocate(file.as_raw_fd(), 0, wanted.try_into().map_err(io::Error::other)?)?)
+    }
+
+    fn allocate_inodes(&self) -> io::Result<()> {
+        let has_room = || free_inodes(&self.directory).is_some_and(|free| free >= 2 * RESERVED_INODES);
+        if self.holds_inodes(RESERVED_INODES) || !has_room() {
+            return Ok(());
+        }
+
+        fs::create_dir_all(self.inode_dir())?;
+        (0..RESERVED_INODES).try_for_each(|number| File::create(self.inode_dir().join(number.to_string())).map(drop))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::limits::MIB;
     use std::os::unix::fs::MetadataExt;
 
-    #[test]
-    fn the_reserve_takes_real_space_and_is_released_only_on_a_full_disk() {
+    /// Lets a probe's time pass, and returns the MiB that the file then takes.
+    async fn maintain(reserve: &mut Reserve, data: u64, free: u64) -> u64 {
+        tokio::time::advance(Duration::from_secs(2)).await;
+        reserve.maintain(data, free).unwrap();
+
+        fs::metadata(reserve.file()).unwrap().blocks() * 512 / MIB
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_reserve_takes_real_space_and_is_released_only_when_that_stays_free() {
         let directory = tempfile::tempdir().unwrap();
-        let reserve = Reserve::new(directory.path(), Limits::new(128 * MIB, u64::MAX, None));
-        let allocated = || std::fs::metadata(reserve.path()).map_or(0, |metadata| metadata.blocks() * 512 / MIB);
+        let reserve = &mut Reserve::new(directory.path(), Limits::new(128 * MIB, u64::MAX, None));
 
-        reserve.maintain(MIB, 100 * MIB).unwrap();
-        assert_eq!(allocated(), 8);
+        assert_eq!(maintain(reserve, MIB, 100 * MIB).await, 16);
 
-        reserve.release_at(100 * MIB);
-        reserve.maintain(16 * MIB, 0).unwrap();
-        assert_eq!(allocated(), 8, "a running master keeps it");
+        assert_eq!(maintain(reserve, MIB, 0).await, 15);
+        assert_eq!(maintain(reserve, MIB, 0).await, 15, "a writer took the probe");
 
-        reserve.release_at(MIB);
-        reserve.maintain(MIB, 9 * MIB).unwrap();
-        assert_eq!(allocated(), 0, "released space must stay free");
+        assert_eq!(maintain(reserve, MIB, 0).await, 14);
+        assert_eq!(maintain(reserve, MIB, MIB).await, 0);
+        assert_eq!(maintain(reserve, MIB, 15 * MIB).await, 0, "released space must stay free");
 
-        reserve.maintain(16 * MIB, 100 * MIB).unwrap();
-        assert_eq!(allocated(), 16);
+        assert_eq!(maintain(reserve, MIB, 100 * MIB).await, 16);
     }
 }

@@ -53,7 +53,8 @@ async fn serve(
     let pki = PkiDirectory::open(&config.pki)?;
     let listeners = Listeners::bind(&config).await?;
 
-    let storage = Storage::open(&config, me.id, pki.credentials(), listeners.vip.as_ref()).await?;
+    let storage = Storage::open(&config, me.id, pki.credentials(), listeners.vip.as_ref(), &shutdown).await?;
+    let Some(storage) = storage else { return Ok(()) };
     let master = Master::new(config, me.id, pki, storage, logs, shutdown)?;
 
     // Peers and nodes.

@@ -10,6 +10,7 @@ use raftsman_state::level::LEVEL;
 use raftsman_state::store::StoreError;
 use raftsman_store::RaftStore;
 use std::sync::Arc;
+use tokio_util::sync::CancellationToken;
 
 pub struct Storage {
     pub store: Arc<RaftStore>,
@@ -19,12 +20,14 @@ pub struct Storage {
 }
 
 impl Storage {
+    /// Returns `None` if `shutdown` fires while the master waits for disk space.
     pub async fn open(
         config: &HostConfig,
         member_id: u64,
         credentials: &HostCredentials,
         vip: Option<&VipBinding>,
-    ) -> Result<Self, MasterError> {
+        shutdown: &CancellationToken,
+    ) -> Result<Option<Self>, MasterError> {
         let mut settings = store_config(config, credentials.clone())?;
         settings.set_thread_priority = raftsman_sys::set_thread_realtime;
         if let Some(vip) = vip {
@@ -34,13 +37,16 @@ impl Storage {
         let directory = settings.data_dir.clone();
         let limits = Limits::detect(&directory, config.store_quota.map(|quota| quota.0));
         limits.apply(&mut settings);
-        Reserve::new(&directory, limits).release_if_needed();
+        let make_room = Reserve::new(&directory, limits).make_room();
+        if shutdown.run_until_cancelled(make_room).await.is_none() {
+            return Ok(None);
+        }
 
         let store = RaftStore::open(settings).await.map_err(|error| open_error(error, config))?;
         let quota = Arc::new(QuotaStore::new(store.clone(), limits.quota));
         let monitor = Monitor { store: store.clone(), quota: quota.clone(), member: member_id, limits, directory };
 
-        Ok(Self { store, quota, monitor })
+        Ok(Some(Self { store, quota, monitor }))
     }
 }
 

@@ -25,7 +25,7 @@ fn small_disk(test: &str) -> Option<PathBuf> {
     let run = format!("exec \"$0\" --exact tests::disk::{test} --nocapture");
     let output = std::process::Command::new("unshare")
         .args(["--mount", "--propagation", "private", "sh", "-ec"])
-        .arg(format!("mount -t tmpfs -o size=128m none \"${MOUNT}\"; {run}"))
+        .arg(format!("mount -t tmpfs -o size=128m,nr_inodes=2000 none \"${MOUNT}\"; {run}"))
         .arg(std::env::current_exe().unwrap())
         .env(MOUNT, mount.path())
         .output()
@@ -65,7 +65,7 @@ impl Master {
         let mut config = StoreConfig::new("c", 1, vec![member], &directory, tls);
         let limits = Limits::detect(&directory, None);
         limits.apply(&mut config);
-        Reserve::new(&directory, limits).release_if_needed();
+        Reserve::new(&directory, limits).make_room().await;
 
         let store = RaftStore::open(config).await.unwrap();
         store.health().wait_for(|health| health.ready).await.unwrap();
@@ -130,6 +130,22 @@ async fn a_full_store_on_a_full_disk_starts_again_and_deletes() {
     assert!(error.to_string().contains("nearly full on m1"), "{error}");
     ballast.set_len(0).unwrap();
     master.write_with_retry(put(0)).await;
+    master.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_master_starts_on_a_disk_without_inodes() {
+    let Some(mount) = small_disk("a_master_starts_on_a_disk_without_inodes") else { return };
+    let master = Master::start(&mount).await;
+    master.write_with_retry(put(0)).await;
+    master.stop().await;
+
+    let directory = mount.join("store");
+    Reserve::new(&directory, Limits::detect(&directory, None)).maintain(0, u64::MAX).unwrap();
+    while tempfile::NamedTempFile::new_in(&mount).is_ok_and(|file| file.keep().is_ok()) {}
+
+    let master = Master::start(&mount).await;
+    master.write(Op::Delete { key: key(0) }).await.unwrap();
     master.stop().await;
 }
 

@@ -11,8 +11,19 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Each of the last three identifies a store.
-const STORE_ENTRIES: [&str; 10] =
-    ["yielded", "log", "state", "state.old", "snapshots", "incoming", "reserve", "restoring", "sealing", "lineage"];
+const STORE_ENTRIES: [&str; 11] = [
+    "yielded",
+    "log",
+    "state",
+    "state.old",
+    "snapshots",
+    "incoming",
+    "reserve",
+    "reserve-inodes",
+    "restoring",
+    "sealing",
+    "lineage",
+];
 /// In `DATA_DIR/node`, besides the pods and local volumes.
 const NODE_ENTRIES: [&str; 14] = [
     LINEAGE_FILE,
