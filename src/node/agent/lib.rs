@@ -17,6 +17,7 @@ mod faults;
 mod fencing;
 mod host_addresses;
 mod images;
+mod kernel_settings;
 mod local_directories;
 mod logs;
 mod main_loop;

@@ -33,6 +33,7 @@ impl Dependencies {
         if !problems.is_empty() {
             return Err(AgentError::Preflight(problems.join("; ")));
         }
+        crate::kernel_settings::apply();
 
         let root = image_dir(config);
         let registries = registries(config)?;
