@@ -1,10 +1,10 @@
 //! [`LocalPods`], the implementation of [`Pods`].
 
-use crate::cgroup::Hierarchies;
+use crate::cgroup::{self, Hierarchies};
 use crate::images::{ImageStore, io_error};
 use crate::interface::{
     AttachIo, ContainerSpec, CounterScope, CounterSource, DeletedFiles, ExecRequest, FencedVolume, FencingLease,
-    LogOptions, MachineUsage, PodSpec, PodStatus, Pods, Resize, RuntimeError, RuntimeEvent,
+    LogOptions, MachineUsage, NodeLimit, NodeUsage, PodSpec, PodStatus, Pods, Resize, RuntimeError, RuntimeEvent,
 };
 use crate::pods::client::{self, RequestError};
 use crate::pods::config::{PodsConfig, is_overlay_safe, is_safe_name};
@@ -186,7 +186,7 @@ impl LocalPods {
         let monitor_guard = Arc::new(MonitorGuard(Arc::clone(&inner)));
 
         let mut unreleased: Vec<String> = status::uids(&inner.config)?;
-        unreleased.retain(|uid| !inner.config.pod(uid).released().exists());
+        unreleased.retain(|uid| !inner.config.pod(uid).is_released());
         let starts = unreleased.iter().map(|uid| crate::pods::monitor::watch(inner.clone(), uid.clone()));
         futures::future::join_all(starts).await;
 
@@ -335,7 +335,7 @@ impl Pods for LocalPods {
 
             for container in status::containers(&paths)?.into_iter().filter(StoredContainer::is_running) {
                 let record = container.record;
-                let pids = crate::cgroup::processes(&inner.hierarchies, &record.cgroup);
+                let pids = cgroup::processes(&inner.hierarchies, &record.cgroup);
                 scan.add_container(&record.spec.name, &record.spec.mounts, &pids);
             }
 
@@ -355,6 +355,25 @@ impl Pods for LocalPods {
             .await
         };
         self.inner.sampler.usage(read).await
+    }
+
+    async fn node_usage(&self) -> Result<NodeUsage, RuntimeError> {
+        let inner = self.inner.clone();
+
+        crate::images::blocking(move || {
+            cgroup::node_usage(&inner.hierarchies, &inner.config.cgroup_parent).map_err(io_error("usage of all pods"))
+        })
+        .await
+    }
+
+    async fn limit_node(&self, limit: NodeLimit) -> Result<(), RuntimeError> {
+        let inner = self.inner.clone();
+
+        crate::images::blocking(move || {
+            cgroup::limit_node(&inner.hierarchies, &inner.config.cgroup_parent, limit)
+                .map_err(io_error("limit all pods"))
+        })
+        .await
     }
 
     fn counter_source(&self, scope: CounterScope<'_>) -> Box<dyn CounterSource> {
