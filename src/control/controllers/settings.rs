@@ -9,7 +9,7 @@ use crate::cron_job::CronJobController;
 use crate::daemon_set::DaemonSetController;
 use crate::deployment::DeploymentController;
 use crate::disruption::DisruptionController;
-use crate::endpoints::{self, EndpointSliceMirroring};
+use crate::endpoints::{self, EndpointSliceMirroring, TenantEndpoints};
 use crate::event_ttl::EventTtl;
 use crate::fencing_witnesses::FencingWitnesses;
 use crate::flow_control::FlowControl;
@@ -142,6 +142,7 @@ pub fn all(settings: Settings) -> Vec<Arc<dyn Controller>> {
         Arc::new(endpoints),
         Arc::new(slices),
         Arc::new(EndpointSliceMirroring),
+        Arc::new(TenantEndpoints { pod_cidrs: settings.cluster_cidrs.iter().map(|(cidr, _)| *cidr).collect() }),
         Arc::new(GarbageCollector),
         Arc::new(SimulationController { heartbeats: settings.heartbeats.clone() }),
         Arc::new(PodGc {
@@ -219,6 +220,7 @@ mod tests {
             "orphaned-pod-controller",
             "pod-protection-controller",
             "serviceaccount-token-controller",
+            "tenant-endpoints-controller",
             "validatingadmissionpolicy-status-controller",
             "volumeattributesclass-protection-controller",
         ];

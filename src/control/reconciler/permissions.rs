@@ -47,7 +47,7 @@ fn writable_resources(controller: &str) -> &'static [&'static str] {
 
         "endpoint-controller" => &["endpoints"],
         "endpointslice-controller" | "endpointslicemirroring-controller" => &["endpointslices"],
-        "kubernetes-endpoints" => &["endpoints", "endpointslices"],
+        "kubernetes-endpoints" | "tenant-endpoints-controller" => &["endpoints", "endpointslices"],
         "service-controller" => &["services"],
         "service-cidr-controller" => &["servicecidrs"],
 

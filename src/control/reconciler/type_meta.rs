@@ -12,6 +12,7 @@ impl TypeMeta {
     pub const DAEMON_SET: Self = Self::new("apps/v1", "DaemonSet");
     pub const DEPLOYMENT: Self = Self::new("apps/v1", "Deployment");
     pub const ENDPOINTS: Self = Self::new("v1", "Endpoints");
+    pub const ENDPOINT_SLICE: Self = Self::new("discovery.k8s.io/v1", "EndpointSlice");
     pub const HORIZONTAL_POD_AUTOSCALER: Self = Self::new("autoscaling/v2", "HorizontalPodAutoscaler");
     pub const INGRESS: Self = Self::new("networking.k8s.io/v1", "Ingress");
     pub const JOB: Self = Self::new("batch/v1", "Job");

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-const CONTROLLER: &str = "endpointslicemirroring-controller.k8s.io";
+pub(super) const CONTROLLER: &str = "endpointslicemirroring-controller.k8s.io";
 const SKIP_MIRROR_LABEL: &str = "endpointslice.kubernetes.io/skip-mirror";
 /// Marks an Endpoints object that is used as a leader election lock.
 const LEADER_ANNOTATION: &str = "control-plane.alpha.kubernetes.io/leader";

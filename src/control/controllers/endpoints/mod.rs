@@ -8,6 +8,7 @@ mod managed_slices;
 mod member;
 mod mirror;
 mod slices;
+mod tenants;
 #[cfg(test)]
 mod tests;
 mod topology;
@@ -15,6 +16,7 @@ mod topology;
 pub use endpoints_controller::EndpointsController;
 pub use mirror::EndpointSliceMirroring;
 pub use slices::EndpointSliceController;
+pub use tenants::TenantEndpoints;
 
 use crate::label_index::LabelIndex;
 use crate::selector_index::SelectorIndex;

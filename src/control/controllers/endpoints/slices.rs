@@ -21,7 +21,7 @@ use raftsman_state::{Change, Object, Resource, View};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
-const CONTROLLER: &str = "endpointslice-controller.k8s.io";
+pub(super) const CONTROLLER: &str = "endpointslice-controller.k8s.io";
 const HEADLESS: &str = "service.kubernetes.io/headless";
 /// Nodes measure their network programming latency from it.
 const TRIGGER_TIME: &str = "endpoints.kubernetes.io/last-change-trigger-time";
