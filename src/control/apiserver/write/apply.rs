@@ -57,8 +57,7 @@ impl<'a> Apply<'a> {
 
         let current = ctx.view.get(&target.key());
         let live = current.map(|current| to_request_version(ctx, target, current)).transpose()?;
-        let now = &ctx.request_time.now;
-        let merged = managers::apply(target, live.as_ref(), &self.config, self.manager, options, now)?;
+        let merged = managers::apply(ctx, target, live.as_ref(), &self.config, self.manager, options)?;
         let object = decode_applied(target, merged, options)?;
 
         self.creates = current.is_none();

@@ -2,12 +2,16 @@
 //!
 //! Mirrors Kubernetes' `staging/src/k8s.io/apimachinery/pkg/util/managedfields/internal/fieldmanager.go`.
 
+use super::context::WriteContext;
+use super::convert::convert;
 use super::decode::with_unset_fields;
 use super::{Caller, Target, WriteOptions};
+use crate::webhook_client::PlanError;
 use raftsman_apimachinery::status::{Cause, Status};
 use raftsman_apimachinery::value::At;
-use raftsman_resources::kind::Subresource;
-use raftsman_resources::managed_fields::{self, ApplyOptions, Conflict, Operation};
+use raftsman_resources::kind::{Strategy, Subresource};
+use raftsman_resources::managed_fields::{self, ApplyOptions, Conflict, Operation, Versions};
+use raftsman_resources::registry::Kinds;
 use serde_json::{Value, json};
 
 /// The same as upstream's.
@@ -56,6 +60,42 @@ fn subresource_name(subresource: Option<Subresource>) -> &'static str {
 /// afterwards have no manager.
 pub(super) fn record(object: &mut Value, old: Option<&Value>, target: &Target, manager: &str, now: &str) {
     managed_fields::update(&*target.kind, object, old, manager, subresource_name(target.subresource), now);
+}
+
+impl Versions for WriteContext<'_> {
+    type Error = PlanError;
+
+    fn kinds(&self) -> &Kinds {
+        self.kinds
+    }
+
+    fn call_webhook(&self, object: Value, to: &dyn Strategy) -> Result<Value, PlanError> {
+        convert(self, to, object, &to.info().api_version())
+    }
+}
+
+/// Like [`record`], for an object that may have managers in versions that only a webhook can convert to.
+///
+/// # Errors
+///
+/// The webhook must be called first. As upstream, its failure does not fail the update.
+pub(super) fn record_update(
+    ctx: &WriteContext<'_>,
+    object: &mut Value,
+    old: &Value,
+    target: &Target,
+    manager: &str,
+) -> Result<(), PlanError> {
+    let now = &ctx.request_time.now;
+    let subresource = subresource_name(target.subresource);
+
+    match managed_fields::update_with(ctx, &*target.kind, object, Some(old), manager, subresource, now) {
+        Err(PlanError::Rejected(_)) => {
+            record(object, Some(old), target, manager, now);
+            Ok(())
+        }
+        recorded => recorded,
+    }
 }
 
 /// Validates an apply configuration and returns its manager.
@@ -107,21 +147,22 @@ pub(super) fn validate_apply<'a>(
 ///
 /// # Errors
 ///
-/// 409 with all conflicts.
+/// 409 with all conflicts. A conversion webhook must be called first, or has failed.
 pub(super) fn apply(
+    ctx: &WriteContext<'_>,
     target: &Target,
     live: Option<&Value>,
     config: &Value,
     manager: &str,
     options: &WriteOptions,
-    now: &str,
-) -> Result<Value, Status> {
+) -> Result<Value, PlanError> {
+    let now = &ctx.request_time.now;
     let apply_options =
         ApplyOptions { manager, subresource: subresource_name(target.subresource), force: options.force, now };
     let live = live.map(|live| with_unset_fields(target, live));
 
-    managed_fields::apply(&*target.kind, live.as_ref(), config, &apply_options)
-        .map_err(|conflicts| conflict_error(&conflicts))
+    let applied = managed_fields::apply_with(ctx, &*target.kind, live.as_ref(), config, &apply_options)?;
+    Ok(applied.map_err(|conflicts| conflict_error(&conflicts))?)
 }
 
 fn describe_owner(conflict: &Conflict) -> String {

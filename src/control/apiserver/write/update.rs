@@ -56,7 +56,7 @@ pub(super) fn plan_update(
     // `old` has the zero values too, so omitting them is not a change.
     unset_fields::add_zero_values_as_sent(target.kind.schema(), &mut object);
     if ownership == Ownership::Changes {
-        managers::record(&mut object, Some(old), target, managers::manager(caller, options), &ctx.request_time.now);
+        managers::record_update(ctx, &mut object, old, target, managers::manager(caller, options))?;
     }
 
     ctx.admission.mutate(ctx, requester, Operation::Update, target, &mut object, Some(old))?;

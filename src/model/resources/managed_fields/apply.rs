@@ -8,12 +8,12 @@ use super::compare::{compare, compare_with_empty};
 use super::config_fields::config_fields;
 use super::entry::{Entry, Operation, stored_entries, take_managed_fields, write_entries};
 use super::merge::merge;
-use super::prune::{Unowned, prune};
 use super::reconcile::reconcile_with_schema;
 use super::scope::Scope;
+use super::versions::{BuiltInVersions, Changes, Converter, Versions};
 use super::{FieldSet, last_applied};
-use crate::kind::{Schema, Strategy};
-use serde_json::{Value, json};
+use crate::kind::Strategy;
+use serde_json::Value;
 
 /// The manager that is given the fields of an object that had no managedFields.
 const BEFORE_FIRST_APPLY: &str = "before-first-apply";
@@ -54,6 +54,23 @@ pub fn apply(
     config: &Value,
     options: &ApplyOptions<'_>,
 ) -> Result<Value, Vec<Conflict>> {
+    let Ok(applied) = apply_with(&BuiltInVersions, kind, live, config, options);
+    applied
+}
+
+/// Like [`apply`], for a kind that may have a conversion webhook.
+///
+/// # Errors
+///
+/// The outer error is that of a conversion.
+pub fn apply_with<V: Versions>(
+    versions: &V,
+    kind: &dyn Strategy,
+    live: Option<&Value>,
+    config: &Value,
+    options: &ApplyOptions<'_>,
+) -> Result<Result<Value, Vec<Conflict>>, V::Error> {
+    let converter = Converter { versions, requested: kind, subresource: options.subresource };
     let scope = Scope::new(kind, options.subresource);
     let fields = config_fields(scope, config);
     let entry = |fields, time: &str| Entry {
@@ -68,7 +85,7 @@ pub fn apply(
     let Some(live) = live else {
         let mut object = config.clone();
         write_entries(&mut object, vec![entry(fields, options.now)]);
-        return Ok(object);
+        return Ok(Ok(object));
     };
 
     let mut entries = stored_entries(live);
@@ -88,56 +105,49 @@ pub fn apply(
     let mut merged = live.clone();
     take_managed_fields(&mut merged);
     merge(scope.root, &mut merged, config);
+    let mut own_entry = entry(fields, options.now);
     if let Some(last) = &last {
-        // No manager owns the name; mark it as owned so that `metadata` is not pruned with its last label.
-        let mut owned = FieldSet::parse(json!({ "f:metadata": { "f:name": {} } })).unwrap_or_default();
-        owned.add(fields.clone());
-        entries.iter().for_each(|entry| owned.add(entry.fields.clone()));
-        let has_other_paths = entries.iter().chain([last]).any(|entry| paths_may_differ(kind, entry));
-        let unowned = if has_other_paths { Unowned::KeepContent } else { Unowned::Remove };
-        prune(scope.root, &mut merged, last.fields.root(), Some(owned.root()), unowned);
+        let owners: Vec<&Entry> = entries.iter().chain([&own_entry]).collect();
+        merged = converter.prune(merged, last, &owners)?;
     }
 
-    let change = compare(scope, live, &merged);
-    let conflicts = if options.force { Vec::new() } else { conflicts(kind, live, &entries, &change.set, options) };
+    let changes = converter.changes(&entries, live, &merged, compare(scope, live, &merged))?;
+    let conflicts = if options.force { Vec::new() } else { conflicts(kind, live, &entries, &changes, options) };
     if !conflicts.is_empty() {
-        return Err(conflicts);
+        return Ok(Err(conflicts));
     }
 
     for entry in &mut entries {
+        let change = changes.in_version(&entry.api_version);
         entry.fields.subtract(&change.set);
         entry.fields.subtract(&change.removed);
     }
 
     // A no-op apply keeps the timestamp of the manager's last change.
-    let unchanged = change.set.is_empty() && change.removed.is_empty();
-    let time = last.filter(|_| unchanged).map_or_else(|| options.now.to_owned(), |last| last.time);
-    entries.push(entry(fields, &time));
+    let is_unchanged = changes.requested.set.is_empty() && changes.requested.removed.is_empty();
+    if let Some(last) = last.filter(|_| is_unchanged) {
+        own_entry.time = last.time;
+    }
+    entries.push(own_entry);
     write_entries(&mut merged, entries);
 
     if options.manager == last_applied::KUBECTL_MANAGER && options.subresource.is_empty() {
         last_applied::update_annotation(&mut merged, config);
     }
 
-    Ok(merged)
-}
-
-/// Whether an entry was recorded in an API version that may have other paths for the same fields. Entries are not converted.
-pub(super) fn paths_may_differ(kind: &dyn Strategy, entry: &Entry) -> bool {
-    let converts = matches!(kind.schema(), Schema::BuiltIn(_)) || kind.conversion_webhook().is_some();
-    converts && entry.api_version != kind.info().api_version()
+    Ok(Ok(merged))
 }
 
 fn conflicts(
     kind: &dyn Strategy,
     live: &Value,
     entries: &[Entry],
-    changed: &FieldSet,
+    changes: &Changes,
     options: &ApplyOptions<'_>,
 ) -> Vec<Conflict> {
     let mut conflicting: Vec<(&Entry, FieldSet)> = entries
         .iter()
-        .map(|entry| (entry, entry.fields.intersection(changed)))
+        .map(|entry| (entry, entry.fields.intersection(&changes.in_version(&entry.api_version).set)))
         .filter(|(_, conflicting)| !conflicting.is_empty())
         .collect();
 

@@ -19,12 +19,14 @@ mod scale;
 mod schema_node;
 mod scope;
 mod validate;
+mod versions;
 
-pub use apply::{ApplyOptions, Conflict, apply};
+pub use apply::{ApplyOptions, Conflict, apply, apply_with};
 pub use cap::MAX_UPDATE_MANAGERS;
 pub use entry::Operation;
 pub use fields::FieldSet;
 pub use validate::validate_config;
+pub use versions::Versions;
 
 use crate::kind::{Strategy, Subresource};
 use cap::cap_managers;
@@ -33,6 +35,7 @@ use entry::{Entry, parse_entries, stored_entries, take_managed_fields, write_ent
 use raftsman_apimachinery::value::At;
 use scope::Scope;
 use serde_json::Value;
+use versions::{BuiltInVersions, Converter};
 
 /// Records that `manager` changed `old` (`None` on creation) into `object` by a create, update or patch. `subresource`
 /// is empty for the main resource; `now` is RFC 3339 with second precision. An unchanged object keeps its entries.
@@ -47,10 +50,27 @@ pub fn update(
     subresource: &str,
     now: &str,
 ) {
+    let Ok(()) = update_with(&BuiltInVersions, kind, object, old, manager, subresource, now);
+}
+
+/// Like [`update`], for a kind that may have a conversion webhook.
+///
+/// # Errors
+///
+/// That of a conversion. The object is then left without entries.
+pub fn update_with<V: Versions>(
+    versions: &V,
+    kind: &dyn Strategy,
+    object: &mut Value,
+    old: Option<&Value>,
+    manager: &str,
+    subresource: &str,
+    now: &str,
+) -> Result<(), V::Error> {
     let sent = take_managed_fields(object);
     let mut entries = match (old, sent) {
         (None, _) => Vec::new(),
-        (Some(_), Some(sent)) if subresource.is_empty() && is_reset(&sent) => return,
+        (Some(_), Some(sent)) if subresource.is_empty() && is_reset(&sent) => return Ok(()),
         (Some(old), Some(sent)) if subresource.is_empty() || sent == *old.at("metadata.managedFields") => {
             parse_entries(sent).filter(|entries| !entries.is_empty()).unwrap_or_else(|| stored_entries(old))
         }
@@ -59,7 +79,7 @@ pub fn update(
 
     // An object without entries is not tracked until the next apply.
     if old.is_some() && entries.is_empty() {
-        return;
+        return Ok(());
     }
 
     reconcile::reconcile_with_schema(kind, &mut entries);
@@ -72,9 +92,13 @@ pub fn update(
         change = scale::recorded_change(kind, object, &entries, change);
     }
 
+    let converter = Converter { versions, requested: kind, subresource };
+    let changes = converter.changes(&entries, old.unwrap_or(&Value::Null), object, change)?;
+
     let mut own_entry = None;
     let api_version = kind.info().api_version();
     for entry in &mut entries {
+        let change = changes.in_version(&entry.api_version);
         entry.fields.subtract(&change.removed);
         // As upstream, keep one entry per API version, because paths are specific to a version.
         if entry.is(manager, Operation::Update, subresource) && entry.api_version == api_version {
@@ -84,6 +108,7 @@ pub fn update(
         }
     }
 
+    let change = changes.requested;
     if !change.set.is_empty() {
         match own_entry {
             Some(entry) => {
@@ -103,6 +128,8 @@ pub fn update(
 
     cap_managers(&mut entries);
     write_entries(object, entries);
+
+    Ok(())
 }
 
 /// Whether the entries are `[{}]`, which resets field tracking.
@@ -146,3 +173,5 @@ fn same_metadata(new: &Value, old: &Value) -> bool {
 mod custom_tests;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod version_tests;

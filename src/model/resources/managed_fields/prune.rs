@@ -10,7 +10,7 @@ use serde_json::Value;
 pub(super) enum Unowned {
     /// Remove it with all its content.
     Remove,
-    /// Remove only the applying manager's fields: the rest may be owned under the paths of another API version.
+    /// Remove only the fields of `last`: the rest may be owned under the paths of another API version.
     KeepContent,
 }
 

@@ -1,8 +1,8 @@
 //! Adapts field sets to a changed CRD: a manager that owned part of a value that is now atomic owns all of it.
 
-use super::apply::paths_may_differ;
 use super::entry::Entry;
 use super::schema_node::{Granularity, SchemaNode};
+use super::versions::paths_may_differ;
 use crate::kind::{Schema, Strategy};
 use serde_json::{Map, Value};
 

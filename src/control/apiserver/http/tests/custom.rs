@@ -264,8 +264,10 @@ impl crate::webhook_client::WebhookClient for Converter {
         let version = request["desiredAPIVersion"].as_str().unwrap();
         let names = if version.ends_with("v2") { ["percent", "share"] } else { ["share", "percent"] };
         let objects = request["objects"].as_array().unwrap().iter().cloned().map(|mut object| {
-            let value = object["spec"].as_object_mut().unwrap().remove(names[0]).unwrap();
-            object["spec"][names[1]] = value;
+            // Server-side apply also converts objects from which it has pruned fields.
+            if let Some(value) = object.get_mut("spec").and_then(|spec| spec.as_object_mut()?.remove(names[0])) {
+                object["spec"][names[1]] = value;
+            }
             object["apiVersion"] = version.into();
             object
         });
@@ -331,6 +333,34 @@ async fn versions_that_differ_are_converted_by_a_webhook() {
     assert_eq!(patched.json()["spec"], json!({ "share": 6 }), "{}", patched.json());
     assert_eq!(c.get(&v2_path).await["items"][0]["spec"], json!({ "share": 6 }));
     assert_eq!(c.get(SLAS).await["items"][0]["spec"], json!({ "percent": 6 }));
+}
+
+#[tokio::test]
+async fn managers_of_converted_versions_share_a_field() {
+    let c = client_with_conversion().await;
+    let apply = async |manager: &str, version: &str, spec: Value| {
+        let kind = &sla_crd()["spec"]["names"]["kind"];
+        let mut config =
+            json!({ "apiVersion": format!("example.com/{version}"), "kind": kind, "metadata": { "name": "a" } });
+        raftsman_apimachinery::value::set(&mut config, "spec", spec);
+
+        let path = format!("{}/a?fieldManager={manager}", SLAS.replace("v1", version));
+        c.send("PATCH", &path, &[("content-type", "application/apply-patch+yaml")], config.to_string()).await.code
+    };
+    let percent = async || c.get(&format!("{SLAS}/a")).await["spec"]["percent"].clone();
+
+    assert_eq!(apply("first", "v1", json!({ "percent": 5 })).await, 201);
+    assert_eq!(apply("second", "v2", json!({ "share": 6 })).await, 409);
+    assert_eq!(apply("second", "v2", json!({ "share": 5 })).await, 200);
+
+    assert_eq!(apply("first", "v1", Value::Null).await, 200);
+    assert_eq!(percent().await, 5);
+
+    // An update in v1 takes the field from the applier of v2.
+    let merge = ("content-type", "application/merge-patch+json");
+    assert_eq!(c.send("PATCH", &format!("{SLAS}/a"), &[merge], r#"{"spec":{"percent":7}}"#).await.code, 200);
+    assert_eq!(apply("first", "v1", json!({ "percent": 7 })).await, 200);
+    assert!(!c.get(&format!("{SLAS}/a")).await["metadata"]["managedFields"].to_string().contains("f:share"));
 }
 
 #[tokio::test]
