@@ -29,7 +29,7 @@ network:
 # timing:
 #   nodeGraceSeconds: 5           # time without a heartbeat until a node is lost; if unset, it grows above 300 nodes
 #   defaultTolerationSeconds: 0   # time that pods stay on a lost node, unless they have their own tolerations
-#   leaseReads: true              # set to false if masters are VMs that can be suspended or migrated; costs a round trip per read
+#   reads: quorum                 # `lease` saves a round trip, but is unsafe if masters are VMs that can be suspended or migrated
 #   fencing: auto
 #   fencingDeadlineSeconds: 30    # time from the last acknowledged renewal until pods are frozen; change it on the masters first
 

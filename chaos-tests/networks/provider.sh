@@ -125,12 +125,13 @@ END
 step_timing() {
   local n
 
-  describe 'timing: { raft: wan }'
+  # Lease reads begin only once every master has the new profile.
+  describe 'timing: { raft: wan, reads: lease }'
   deploy
-  [ "$(grep -c 'm1: restarted' deploy.log)" = 3 ]
+  [ "$(grep -c 'm1: restarted' deploy.log)" = 2 ]
 
   for n in 1 2 3; do
-    on $n "grep -q 'raft: wan' /etc/raftsman/config.yaml && ! grep 'leaseReads: false' /etc/raftsman/config.yaml"
+    on $n "grep -q 'raft: wan' /etc/raftsman/config.yaml && grep -q 'reads: lease' /etc/raftsman/config.yaml"
   done
 }
 

@@ -19,7 +19,7 @@ const SHOWN: &[(&str, &str)] = &[
     ("network.loadBalancer", "pools pools.name pools.addresses"),
     (
         "timing",
-        "raft leaseReads nodeGraceSeconds defaultTolerationSeconds fencing fencingDeadlineSeconds rebalanceAfterFailover",
+        "raft reads leaseReads nodeGraceSeconds defaultTolerationSeconds fencing fencingDeadlineSeconds rebalanceAfterFailover",
     ),
     ("authentication", "apiVersion kind tokenFile anonymous.enabled anonymous.conditions.path"),
     ("authentication.jwt.issuer", "url discoveryURL audiences audienceMatchPolicy"),

@@ -51,7 +51,7 @@ pub fn store_config(config: &HostConfig, tls: HostCredentials) -> Result<StoreCo
         RaftProfile::Lan => Profile::Lan,
         RaftProfile::Wan => Profile::Wan,
     };
-    store.lease_reads = config.timing.lease_reads;
+    store.lease_reads = config.timing.reads == raftsman_config::ReadMode::Lease;
     store.level = own_level(config);
     store.encryption = Some(EncryptionConfig {
         keys: Arc::new(DiskKeys::from_config(config)),

@@ -55,7 +55,7 @@ pub use registration::{CloudProvider, NodeTaint, TaintEffect};
 pub use registries::{CredentialProviders, Mirror, Registries, RegistryAuth, RegistryConfig, RegistryTls};
 pub use scheduler::{SchedulerConfig, SchedulerSource};
 pub use store_quota::StoreQuota;
-pub use timing::{FencingMode, RaftProfile, Timing};
+pub use timing::{FencingMode, RaftProfile, ReadMode, Timing};
 
 #[cfg(test)]
 mod tests;

@@ -40,12 +40,16 @@ fn rejects_unknown_field() {
 }
 
 #[test]
-fn lease_reads_are_enabled_by_default() {
-    let config: HostConfig = serde_yaml::from_str(MINIMAL_CONFIG).unwrap();
-    assert!(config.timing.lease_reads);
-    let config: HostConfig =
-        serde_yaml::from_str(&format!("{MINIMAL_CONFIG}\ntiming: {{ leaseReads: false }}\n")).unwrap();
-    assert!(!config.timing.lease_reads);
+fn lease_reads_take_a_setting_that_no_release_generated() {
+    let timing = |text: &str| serde_yaml::from_str::<Timing>(text).unwrap();
+
+    assert_eq!(timing("{}").reads, ReadMode::Quorum);
+    assert_eq!(timing("leaseReads: true").reads, ReadMode::Quorum);
+    assert_eq!(timing("reads: lease").reads, ReadMode::Lease);
+
+    // 0.2 must load what is written, and keep a user's choice.
+    let written = serde_json::to_value(timing("leaseReads: false")).unwrap();
+    assert_eq!((written.get("reads"), written.get("leaseReads")), (None, Some(&false.into())));
 }
 
 #[test]

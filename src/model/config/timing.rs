@@ -14,16 +14,36 @@ pub enum RaftProfile {
     Wan,
 }
 
+/// How the leader makes sure that a linearizable read is current.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ReadMode {
+    /// A round trip to a quorum, which concurrent reads share. Assumes nothing of clocks.
+    #[default]
+    Quorum,
+    /// No round trip while the leader's lease lasts. Assumes that masters' clock rates differ by less than 25%, and that a
+    /// clock keeps running while its master is paused, which a suspended or migrated virtual machine may not do.
+    Lease,
+}
+
+impl ReadMode {
+    fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
 /// `timing`: the same on all hosts of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct Timing {
     pub raft: RaftProfile,
-    /// While it holds its lease, the leader serves linearizable reads without a round trip to the other masters. This
-    /// assumes that masters' clock rates differ by less than 25% and that clocks keep running while a master is paused.
-    /// Disable it if masters are virtual machines that may be suspended, migrated or restored without their clocks
-    /// showing it; every read then costs a round trip.
-    pub lease_reads: bool,
+    /// The default is not written, because 0.2 rejects the field.
+    #[serde(skip_serializing_if = "ReadMode::is_default")]
+    pub reads: ReadMode,
+    /// Only 0.2 reads this, and uses lease reads unless it is `false`. It wrote `true` into every file, so that value is no
+    /// choice. The field is carried along for a rollback.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lease_reads: Option<bool>,
     /// Seconds without a heartbeat after which a node is not ready. If set, it also bounds the heartbeat interval;
     /// otherwise both grow with the number of nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -69,7 +89,8 @@ impl Default for Timing {
     fn default() -> Self {
         Self {
             raft: RaftProfile::Lan,
-            lease_reads: true,
+            reads: ReadMode::Quorum,
+            lease_reads: None,
             node_grace_seconds: None,
             default_toleration_seconds: 0,
             fencing: FencingMode::Auto,

@@ -12,9 +12,9 @@
 //! than a thousandth), and a master's clock keeps running while the master does not. That holds for a stopped process,
 //! a busy CPU or a frozen container, but not for a suspended *machine*. A jump of the boot clock against the monotonic
 //! clock therefore disables lease reads until existing leases have expired. A virtual machine whose hypervisor stops
-//! its clocks undetectably, or that is resumed from a saved state, breaks the assumption: disable lease reads there
-//! ([`crate::StoreConfig::lease_reads`]; `timing.leaseReads` in a host's configuration). All members must also have the same
-//! timing profile, which nothing checks.
+//! its clocks undetectably, or that is resumed from a saved state, breaks the assumption. A master therefore sets
+//! [`crate::StoreConfig::lease_reads`] only if its configuration has `timing.reads: lease`. All members must also have the
+//! same timing profile, which nothing checks.
 //!
 //! Two further hazards are prevented. A restarted member forgets to whom it granted a lease, so it neither votes nor
 //! campaigns for the lease duration ([`crate::RaftStore`]). A leadership transfer causes an immediate election, so the

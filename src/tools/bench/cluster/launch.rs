@@ -4,6 +4,7 @@ use super::process::{Process, Usage};
 use super::{etcd, raftsman};
 use crate::client::{Client, Status, connect};
 use anyhow::Context;
+use raftsman_config::ReadMode;
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -63,12 +64,17 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Starts all members in a new directory under `root` and waits until they serve.
     pub(crate) async fn start(system: System, root: &Path) -> anyhow::Result<Self> {
+        Self::start_with_reads(system, root, ReadMode::default()).await
+    }
+
+    /// Like [`Self::start`]. `reads` applies only to raftsman.
+    pub(crate) async fn start_with_reads(system: System, root: &Path, reads: ReadMode) -> anyhow::Result<Self> {
         let directory = tempfile::Builder::new()
             .prefix("raftsman-bench-")
             .tempdir_in(root)
             .with_context(|| format!("cannot create a directory in {}", root.display()))?;
         let members = match &system {
-            System::Raftsman => raftsman::members(directory.path(), SIZE)?,
+            System::Raftsman => raftsman::members(directory.path(), SIZE, reads)?,
             System::Etcd(binary) => etcd::members(binary, directory.path(), SIZE)?,
         };
 

@@ -2,13 +2,13 @@
 
 use super::launch::{Member, MemberPorts, free_ports};
 use crate::member::{Peer, Settings};
-use raftsman_config::Role;
+use raftsman_config::{ReadMode, Role};
 use raftsman_pki::{CertificateAuthority, HostProfile, write_private};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 
 /// Generates the members' certificates, settings and command lines.
-pub(super) fn members(directory: &Path, size: u64) -> anyhow::Result<Vec<Member>> {
+pub(super) fn members(directory: &Path, size: u64, reads: ReadMode) -> anyhow::Result<Vec<Member>> {
     let ca = CertificateAuthority::generate("bench")?;
     let MemberPorts { peer_ports, client_ports } = free_ports(size)?;
     let peers: Vec<Peer> =
@@ -26,6 +26,7 @@ pub(super) fn members(directory: &Path, size: u64) -> anyhow::Result<Vec<Member>
                 peers: peers.clone(),
                 data: data.clone(),
                 clients,
+                reads,
                 ca: ca.certificate().to_owned(),
                 certificate: credentials.certificate,
                 key: credentials.key,

@@ -35,6 +35,7 @@ pub(crate) async fn serve(path: &Path) -> anyhow::Result<()> {
     let members =
         settings.peers.into_iter().map(|peer| MemberAddress { id: peer.id, name: peer.name, address: peer.address });
     let mut config = StoreConfig::new("bench", settings.member, members.collect(), settings.data, tls.clone());
+    config.lease_reads = settings.reads == raftsman_config::ReadMode::Lease;
     config.set_thread_priority = raftsman_sys::set_thread_realtime;
     let store = RaftStore::open(config).await?;
     let mut port = store.serve_peers(peers, &tls, Routes::default(), || false)?;

@@ -1,5 +1,6 @@
 //! The settings file of a member process.
 
+use raftsman_config::ReadMode;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -15,6 +16,7 @@ pub(crate) struct Settings {
     pub(crate) data: PathBuf,
     /// The client listen address.
     pub(crate) clients: SocketAddr,
+    pub(crate) reads: ReadMode,
     /// The CA certificate, in PEM.
     pub(crate) ca: String,
     /// This member's certificate, in PEM.

@@ -4,6 +4,7 @@ use super::CommonOptions;
 use crate::cluster::Cluster;
 use crate::load::{FanOut, KEYS_PER_CLIENT, Load, Measurement, Operation, Until, fan_out, run_key_load};
 use crate::report::{DEFAULT_GOALS, Goal, Machine, Report, Restart, Row, Workload, print, table};
+use raftsman_config::ReadMode;
 use std::time::{Duration, Instant};
 
 /// Number of watchers in the fan-out workload.
@@ -41,6 +42,9 @@ pub struct StoreOptions {
         requires = "etcd"
     )]
     goals: Vec<Goal>,
+    /// Serve raftsman's reads under the leader's lease, as `timing.reads: lease` does
+    #[arg(long)]
+    lease_reads: bool,
     /// Show the members' CPU time by thread
     #[arg(long)]
     threads: bool,
@@ -71,6 +75,7 @@ pub(crate) async fn store(options: &StoreOptions) -> anyhow::Result<()> {
     let goal_names: Vec<String> = options.goals.iter().map(|goal| goal.work().to_owned()).collect();
     select_workloads(&goal_names)?;
 
+    let reads = if options.lease_reads { ReadMode::Lease } else { ReadMode::Quorum };
     let machine = Machine::current();
     let mut rows = Vec::new();
     let mut restarts = Vec::new();
@@ -78,7 +83,7 @@ pub(crate) async fn store(options: &StoreOptions) -> anyhow::Result<()> {
     for round in 1..=options.rounds.max(1) {
         let mut clusters = Vec::new();
         for system in options.common.systems() {
-            clusters.push(Cluster::start(system, &options.common.dir).await?);
+            clusters.push(Cluster::start_with_reads(system, &options.common.dir, reads).await?);
         }
         // Alternate the order, so that neither system always goes first.
         if round % 2 == 0 {

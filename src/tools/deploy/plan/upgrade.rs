@@ -93,7 +93,7 @@ fn is_stopped(host: &HostFacts) -> bool {
 }
 
 /// The version that a configured host runs, or would start with.
-fn current_version(host: &HostFacts) -> Option<&str> {
+pub(super) fn current_version(host: &HostFacts) -> Option<&str> {
     host.config.as_ref()?;
 
     host.running_version.as_deref().or(host.installed.as_ref().map(|installed| installed.version.as_str()))

@@ -20,7 +20,8 @@ fn distant_masters_get_wan_unless_the_file_sets_a_profile() {
 fn omitted_raft_profile_stays_only_on_a_detected_network() {
     let mut fixture = Fixture::running("m1 m2 m3", "timing: { raft: wan }");
     fixture.edit("m1 m2 m3", "");
-    assert_eq!(fixture.change("m1").reasons, ["timing.leaseReads"]);
+    assert_eq!(fixture.change("m1").reasons, ["timing.raft"]);
+    assert!(!fixture.try_plan().unwrap().is_partial, "without lease reads, one restart is enough");
 
     fixture.observed.network = Some(DetectedNetwork::default());
     assert_eq!(fixture.try_plan(), Ok(Plan::default()));
@@ -28,10 +29,10 @@ fn omitted_raft_profile_stays_only_on_a_detected_network() {
 
 #[test]
 fn raft_profile_changes_only_while_lease_reads_are_off() {
-    let mut fixture = Fixture::running("m1 m2 m3", "");
-    fixture.edit("m1 m2 m3", "timing: { raft: wan }");
+    let mut fixture = Fixture::running("m1 m2 m3", "timing: { reads: lease }");
+    fixture.edit("m1 m2 m3", "timing: { reads: lease, raft: wan }");
 
-    for field in ["timing.leaseReads", "timing.raft", "timing.leaseReads"] {
+    for field in ["timing.reads", "timing.raft", "timing.reads"] {
         for name in ["m1", "m2", "m3"] {
             let change = fixture.change(name);
             assert_eq!(change.reasons, [field]);
@@ -42,6 +43,17 @@ fn raft_profile_changes_only_while_lease_reads_are_off() {
     }
 
     assert_eq!(fixture.try_plan(), Ok(Plan::default()));
+}
+
+#[test]
+fn raft_profile_waits_for_masters_whose_release_has_lease_reads_by_default() {
+    let mut fixture = Fixture::running("m1 m2 m3", "");
+    fixture.edit("m1 m2 m3", "timing: { raft: wan }");
+    fixture.facts("m3").running_version = Some("raftsman 0.2.0".to_owned());
+
+    let timing = fixture.change("m1").config.timing;
+
+    assert_eq!((timing.raft, timing.lease_reads), (RaftProfile::Lan, Some(false)));
 }
 
 #[test]
