@@ -49,7 +49,8 @@ fn run(c: &Cluster, host: &str, flags: &str) -> Result<(CommandOutput, String)> 
         "nsenter --net=/run/netns/{name}-{host} env PATH={binary_dir} RAFTSMAN_CONFIG={dir}/{host}/config.yaml"
     );
 
-    let mut command = c.raftsman_command(&format!("chaos run --lasting 2s --every 1s --probe-timeout 1s {flags}"));
+    let mut command =
+        c.raftsman_command(&format!("chaos run --yes --lasting 2s --every 1s --probe-timeout 1s {flags}"));
     for node in c.nodes() {
         command.arg(format!("--probe=http://{}:{PORT}/", c.address(node)?));
     }

@@ -56,7 +56,7 @@ fn reset_node(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
 
     reset(c, "n1", "--yes")?.expect_failure("uses this configuration")?;
     c.host("stop", "n1")?;
-    reset(c, "n1", "")?.expect_failure("pass --yes")?;
+    reset(c, "n1", "")?.expect_failure("confirm it with --yes")?;
     let listing = reset(c, "n1", "--dry-run --yes")?.ok()?;
     for expected in ["pods: 1", "table ip6 raftsman", "rules in table ip filter", "--delete-volumes"] {
         ensure!(listing.contains(expected), "the listing lacks {expected:?}: {listing}");

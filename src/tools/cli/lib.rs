@@ -9,6 +9,7 @@ pub mod backup;
 pub mod check;
 mod command;
 pub mod completion;
+pub mod confirm;
 pub mod create;
 pub mod data_dir;
 pub mod delete;

@@ -3,21 +3,21 @@
 use crate::authority::Authority;
 use crate::destroy::Destruction;
 use crate::execute::Executor;
-use crate::input::{Input, StateDir};
+use crate::input::{GATEWAY_FILE, Input, StateDir};
 use crate::plan::{Plan, Step, UpgradeCheck};
 use crate::problem::ensure_none;
 use crate::progress::{Progress, warn};
 use crate::session::Session;
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, bail};
 use clap::Args;
 use futures::FutureExt as _;
 use futures::future::LocalBoxFuture;
 use raftsman_cli::check::UpgradeGate;
+use raftsman_cli::confirm::Question;
 use raftsman_client::duration_flags::parse_duration;
-use raftsman_client::{out, outln};
+use raftsman_client::outln;
 use raftsman_util::error::error_chain;
 use std::collections::BTreeSet;
-use std::io::IsTerminal as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -43,7 +43,7 @@ pub struct DeployOptions {
     /// Remove the whole cluster: reset every host in the file, keeping only backups and local volumes
     #[arg(long, conflicts_with = "overwrite")]
     destroy: bool,
-    /// Remove hosts that have left the file, or all with --destroy, without asking
+    /// Remove the hosts, add-ons and gateway that the file lacks, or everything with --destroy, without asking
     #[arg(short, long)]
     yes: bool,
     /// Reset this host without asking, if the change of its roles needs that
@@ -104,8 +104,8 @@ async fn deploy(options: &DeployOptions, session: &mut Session<'_>) -> anyhow::R
             outln!("Dry run: nothing was changed.");
             return ensure_none(session.skipped.clone());
         }
-        if let Some(question) = open_question(options, &plan) {
-            question.ask()?;
+        for question in open_questions(options, &plan) {
+            question.ask().context(outcome)?;
         }
 
         if let Some(cluster_id) = &plan.new_cluster {
@@ -176,7 +176,7 @@ async fn destroy(options: &DeployOptions, session: &mut Session<'_>) -> anyhow::
     }
 
     if !options.yes && !destruction.resets.is_empty() {
-        Question { removed: format!("the whole cluster {cluster}"), flag: "--yes".to_owned() }.ask()?;
+        Question::new(format!("the plan removes the whole cluster {cluster}")).ask().context("nothing was changed")?;
     }
     destruction.execute(session).await?;
 
@@ -195,15 +195,28 @@ fn show(plan: &Plan) {
 }
 
 /// What the plan removes and no flag has confirmed. Scripts pass `--yes` routinely, so it resets no host of the file.
-fn open_question(options: &DeployOptions, plan: &Plan) -> Option<Question> {
-    if let Some(host) = &plan.reinstalled_host {
-        let removed = format!("{host} (erasing its pods, store and keys to change its roles)");
-        let question = Question { removed, flag: format!("--change-roles {host}") };
+fn open_questions(options: &DeployOptions, plan: &Plan) -> Vec<Question> {
+    let mut questions = Vec::new();
+    let mut removed = pruned_addons(plan);
 
-        return (options.change_roles != plan.reinstalled_host).then_some(question);
+    match &plan.reinstalled_host {
+        Some(host) if options.change_roles.as_ref() == Some(host) => {}
+        Some(host) => questions.push(Question {
+            consequence: format!("the plan removes {host} (erasing its pods, store and keys to change its roles)"),
+            flag: format!("--change-roles {host}"),
+        }),
+        None => removed = removed_hosts(plan).chain(removed).collect(),
     }
 
-    let removed = plan.steps.iter().filter_map(|step| match step {
+    if !removed.is_empty() && !options.yes {
+        questions.push(Question::new(format!("the plan removes {}", removed.join(", "))));
+    }
+
+    questions
+}
+
+fn removed_hosts(plan: &Plan) -> impl Iterator<Item = String> {
+    plan.steps.iter().filter_map(|step| match step {
         Step::Remove(removal) if removal.stranded_claims.is_empty() => Some(removal.name.clone()),
         Step::Remove(removal) => Some(format!(
             "{} (which has the only copy of the volumes {})",
@@ -211,49 +224,61 @@ fn open_question(options: &DeployOptions, plan: &Plan) -> Option<Question> {
             removal.stranded_claims.join(", ")
         )),
         _ => None,
+    })
+}
+
+/// The add-ons that the masters have and the file lacks. The leader deletes their objects once their files are gone.
+fn pruned_addons(plan: &Plan) -> Vec<String> {
+    let changes = plan.steps.iter().flat_map(|step| match step {
+        // A new cluster has applied nothing yet.
+        Step::CopyManifests(changes) if plan.new_cluster.is_none() => changes.as_slice(),
+        _ => &[],
     });
-    let names = removed.collect::<Vec<_>>().join(", ");
-    if names.is_empty() || options.yes {
-        return None;
-    }
+    let deleted: BTreeSet<&str> = changes.flat_map(|change| &change.delete).map(String::as_str).collect();
 
-    Some(Question { removed: names, flag: "--yes".to_owned() })
-}
-
-struct Question {
-    removed: String,
-    /// Confirms the removal without a terminal.
-    flag: String,
-}
-
-impl Question {
-    fn ask(&self) -> anyhow::Result<()> {
-        let Self { removed, flag } = self;
-        ensure!(std::io::stdin().is_terminal(), "the plan removes {removed} and was not run; confirm it with {flag}");
-
-        out!("Remove {removed}? (y/N): ");
-        let mut reply = String::new();
-        std::io::stdin().read_line(&mut reply)?;
-        ensure!(matches!(reply.trim().to_lowercase().as_str(), "y" | "yes"), "cancelled; the plan was not run");
-        Ok(())
-    }
+    let describe = |path: &str| match path {
+        GATEWAY_FILE => "the gateway".to_owned(),
+        _ => format!("the objects of the add-on {path}"),
+    };
+    deleted.into_iter().map(describe).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::plan::ManifestChange;
     use clap::FromArgMatches as _;
+
+    fn questions(flag: &str, plan: &Plan) -> Vec<Question> {
+        let command = DeployOptions::augment_args(clap::Command::new("deploy"));
+        let matches = command.try_get_matches_from(["deploy", "-f", "cluster.yaml", flag]).unwrap();
+
+        open_questions(&DeployOptions::from_arg_matches(&matches).unwrap(), plan)
+    }
 
     #[test]
     fn role_change_is_confirmed_only_by_naming_its_host() {
         let plan = Plan { reinstalled_host: Some("m2".to_owned()), ..Plan::default() };
 
         for (flag, asks) in [("--yes", true), ("--change-roles=m1", true), ("--change-roles=m2", false)] {
-            let command = DeployOptions::augment_args(clap::Command::new("deploy"));
-            let matches = command.try_get_matches_from(["deploy", "-f", "cluster.yaml", flag]).unwrap();
-            let options = DeployOptions::from_arg_matches(&matches).unwrap();
-
-            assert_eq!(open_question(&options, &plan).is_some(), asks, "{flag}");
+            assert_eq!(!questions(flag, &plan).is_empty(), asks, "{flag}");
         }
+    }
+
+    #[test]
+    fn addons_that_the_file_lacks_are_removed_only_on_confirmation() {
+        let change = |master: &str| ManifestChange {
+            master: master.to_owned(),
+            write: vec!["new.yaml".to_owned()],
+            delete: vec!["db.yaml".to_owned(), GATEWAY_FILE.to_owned()],
+        };
+        let mut plan = Plan { steps: vec![Step::CopyManifests(vec![change("m1"), change("m2")])], ..Plan::default() };
+        let expected = [Question::new("the plan removes the objects of the add-on db.yaml, the gateway")];
+
+        assert_eq!(questions("--overwrite", &plan), expected);
+        assert_eq!(questions("--yes", &plan), []);
+
+        plan.reinstalled_host = Some("m2".to_owned());
+        assert_eq!(questions("--change-roles=m2", &plan), expected);
     }
 }

@@ -9,11 +9,11 @@ use anyhow::{Context, bail, ensure};
 use clap::Args;
 use futures::future::LocalBoxFuture;
 use nix::fcntl::{Flock, FlockArg};
+use raftsman_cli::confirm::Question;
 use raftsman_cli::frozen::DEFAULT_CONFIG;
-use raftsman_client::{out, outln};
+use raftsman_client::outln;
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -141,15 +141,7 @@ fn lock_store(host: &Host) -> anyhow::Result<Option<Flock<File>>> {
 }
 
 fn confirm(host: &Host) -> anyhow::Result<()> {
-    ensure!(
-        std::io::stdin().is_terminal(),
-        "there is no terminal to ask for confirmation; pass --yes to reset the host"
-    );
-    out!("Reset host {:?}? This cannot be undone. [y/N] ", host.config.name);
-    let mut reply = String::new();
-    std::io::stdin().read_line(&mut reply).context("standard input")?;
-    ensure!(matches!(reply.trim().to_lowercase().as_str(), "y" | "yes"), "cancelled; nothing was changed");
-    Ok(())
+    Question::new(format!("resetting host {:?} cannot be undone", host.config.name)).ask()
 }
 
 struct Plan {

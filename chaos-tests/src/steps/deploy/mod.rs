@@ -278,10 +278,11 @@ spec: {{ minAvailable: 3, selector: {{ matchLabels: {{ app: web }} }} }}
         let n5 = N5.replace("zone: a", "rack: r");
         self.write_file(&[M4, M1, &with_rack(M2), M3, &n5], "")?;
         let before = [process(2)?, process(5)?];
+        self.refused(UPGRADE, &["the objects of the add-on addon.yaml", "--yes"])?;
 
         self.kubectl("exec deployment/web -- touch /down")?;
         self.wait_for_healthy_pods(2)?;
-        self.refused(&format!("{UPGRADE} --timeout 0s"), &["PodDisruptionBudget default/web has pods on m2"])?;
+        self.refused(&format!("{UPGRADE} --yes --timeout 0s"), &["PodDisruptionBudget default/web has pods on m2"])?;
         ensure!(process(2)? == before[0], "m2 was restarted although the budget was used up");
         self.kubectl("get pods -o name >pods")?;
         for pod in std::fs::read_to_string(self.machines.path("pods"))?.lines() {
@@ -290,7 +291,7 @@ spec: {{ minAvailable: 3, selector: {{ matchLabels: {{ app: web }} }} }}
         self.wait_for_healthy_pods(3)?;
 
         self.machines.on(2, "touch /var/lib/broken")?;
-        self.refused(&format!("{UPGRADE} --timeout 2s"), &["m2: not ready", "this machine is broken"])?;
+        self.refused(&format!("{UPGRADE} --yes --timeout 2s"), &["m2: not ready", "this machine is broken"])?;
         ensure!(process(5)? == before[1], "the rollout continued after a host did not come back");
         self.machines.on(2, "rm /var/lib/broken")?;
 

@@ -1,5 +1,6 @@
 //! `raftsman chaos explore`: runs trials until one fails, shrinks it, and writes it as a scenario.
 
+use super::bystanders;
 use super::hosts::HostAccess;
 use super::kinds::FaultKind;
 use super::maintenance;
@@ -37,6 +38,10 @@ pub(super) async fn run(flags: &ClusterFlags, options: &ExploreOptions) -> anyho
     let kinds = if test.fault.is_empty() { default_kinds(&testbed) } else { test.fault.clone() };
     if test.dry_run {
         return dry_run(testbed, &scenario, &Step::one_of_each(&kinds)).await.map(|()| ExitCode::SUCCESS);
+    }
+
+    if !test.yes {
+        bystanders::confirm(&testbed, &scenario, &Step::one_of_each(&kinds)).await?;
     }
 
     let allowed_outage = scenario.limits.outage.unwrap_or_default().0;

@@ -4,6 +4,7 @@ mod agent;
 mod aim;
 mod application;
 mod budgets;
+mod bystanders;
 mod evaluate;
 mod evidence;
 mod explain;

@@ -61,6 +61,9 @@ pub struct TestOptions {
     /// List what each fault could hit, and change nothing
     #[arg(long)]
     pub dry_run: bool,
+    /// Do not ask before faults that can hit pods outside the targets
+    #[arg(short, long)]
+    pub yes: bool,
     /// An http://, https:// or tcp:// URL of the application, probed five times per second; may be repeated
     #[arg(long, value_name = "URL")]
     probe: Vec<String>,

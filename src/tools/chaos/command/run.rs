@@ -1,5 +1,6 @@
 //! `raftsman chaos run`: one trial, with the faults of a scenario or with a generated schedule.
 
+use super::bystanders;
 use super::kinds::{FaultKind, ScheduleConfig, WARMUP_PERIOD};
 use super::options::RunOptions;
 use super::results::{Results, check_files};
@@ -44,6 +45,10 @@ pub(super) async fn run(flags: &ClusterFlags, options: &RunOptions) -> anyhow::R
     }
     let fits = length.is_none_or(|length| steps.iter().all(|step| step.end() <= length));
     ensure!(fits, "--for: too short for the faults of the scenario");
+
+    if !test.yes {
+        bystanders::confirm(&testbed, &scenario, &steps).await?;
+    }
 
     let session = Session::start(testbed, scenario, &kinds).await?;
     let result = trial::run(&session, &steps, length).await?;

@@ -10,7 +10,8 @@ use std::path::{Path, PathBuf};
 const MAX_FILE_SIZE: u64 = 3 << 20;
 /// Ends a loop of symbolic links.
 const MAX_DEPTH: usize = 8;
-const GATEWAY_FILE: &str = "raftsman-gateway.yaml";
+/// The add-on that the cluster file's `gateway` stands for.
+pub const GATEWAY_FILE: &str = "raftsman-gateway.yaml";
 
 /// UTF-8 content by path below the masters' directory.
 pub type Manifests = BTreeMap<String, String>;

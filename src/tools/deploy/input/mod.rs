@@ -7,6 +7,7 @@ mod state_dir;
 
 pub use binary::Binary;
 pub use files::CarriedFile;
+pub use manifests::GATEWAY_FILE;
 pub use manifests::Manifests;
 pub use state_dir::{LocalState, StateDir};
 
