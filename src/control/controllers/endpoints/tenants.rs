@@ -213,14 +213,19 @@ mod tests {
         cluster.edit(&Key::new(&ENDPOINT_SLICES, "x", &name), |slice| set(slice, path, value));
     }
 
+    fn hold_in_deletion(cluster: &mut Cluster, edit: fn(&mut Cluster, &str, Value)) {
+        edit(cluster, "metadata.finalizers", json!(["example.com/hold"]));
+        edit(cluster, "metadata.deletionTimestamp", "2026-01-01T00:00:00Z".into());
+    }
+
     #[test]
     fn an_address_goes_with_its_pod_however_its_endpoints_were_detached() {
         let detachments: [fn(&mut Cluster); 5] = [
             |cluster| edit_service(cluster, "spec.selector", Value::Null),
             |cluster| edit_service(cluster, "spec.type", "ExternalName".into()),
-            |cluster| edit_service(cluster, "metadata.deletionTimestamp", "2026-01-01T00:00:00Z".into()),
+            |cluster| hold_in_deletion(cluster, edit_service),
             |cluster| edit_slice(cluster, "metadata.ownerReferences", Value::Null),
-            |cluster| edit_slice(cluster, "metadata.deletionTimestamp", "2026-01-01T00:00:00Z".into()),
+            |cluster| hold_in_deletion(cluster, edit_slice),
         ];
 
         for (case, detach) in detachments.into_iter().enumerate() {
