@@ -80,7 +80,7 @@ class Cluster:
         return self.work / f"{host}.disk"
 
     def data_dir(self, host: str) -> Path:
-        """Outside the host's directory, below which `raftsman host start` unmounts everything."""
+        """Outside the host's directory, so that `raftsman down` does not depend on this mount."""
         return self.work / f"{host}.data"
 
     def unmount(self, below: Path) -> None:

@@ -100,7 +100,7 @@ impl Fault for AddHost {
     fn heal(&mut self, lab: &Lab) -> Result<()> {
         let Some(host) = &self.host else { return Ok(()) };
         lab.save_log(host);
-        lab.raftsman(&format!("host remove --name {} {host}", lab.cluster.name))?;
+        lab.raftsman(&format!("host remove --yes --name {} {host}", lab.cluster.name))?;
         self.host = None;
         Ok(())
     }
@@ -120,7 +120,7 @@ impl ReplaceMaster {
 
     fn replace(&mut self, lab: &Lab) -> Result<()> {
         lab.save_log(&self.host);
-        lab.raftsman(&format!("host replace --name {} {}", lab.cluster.name, self.host))?;
+        lab.raftsman(&format!("host replace --yes --name {} {}", lab.cluster.name, self.host))?;
         self.lost = false;
         Ok(())
     }

@@ -20,7 +20,6 @@ pub fn opens(c: &Cluster, format: u64) -> Result<()> {
     let application = Application::create(c, &["n1"], format)?;
     let workloads = EarlyDefaults::create(c, format)?;
     let pods = workloads.pods()?;
-    let node_address = c.address("n1")?;
     old.succeed(&format!("backup {}", backup.display()))?;
 
     // Killed masters leave writes that only their Raft logs hold. They go first, so that none sees the node fail.
@@ -48,12 +47,6 @@ pub fn opens(c: &Cluster, format: u64) -> Result<()> {
         new.up(&format!("--nodes 1 --restore {} --image {}", backup.display(), busybox_archive()?.display()))?.ok()?;
         hosts::wait_for_level(c, FEATURE_LEVEL)?;
         application.ensure_objects_kept()?;
-
-        // Beside other local clusters, the hosts may get another subnet. A Node then refuses its host until it is deleted.
-        if c.address("n1")? != node_address {
-            c.k("delete node n1")?;
-        }
-
         application.wait_until_serving()?;
         workloads.ensure_no_rollout(&pods)
     };

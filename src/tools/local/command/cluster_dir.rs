@@ -138,6 +138,10 @@ pub fn write(cluster: &LocalCluster) -> anyhow::Result<()> {
         write_private(&cluster.kubeconfig(), &serde_yaml::to_string(&value).context("kubeconfig")?)?;
     }
 
+    write_plan(cluster)
+}
+
+pub(super) fn write_plan(cluster: &LocalCluster) -> anyhow::Result<()> {
     write_if_changed(&cluster.dir.join(PLAN_FILE), &serde_yaml::to_string(cluster).context("cluster plan")?)
 }
 

@@ -1,12 +1,13 @@
 //! `raftsman down`: removes everything of a local cluster, and continues after errors.
 
+use crate::command::contents::{self, Contents, is_cluster_entry, is_host};
 use crate::command::selection::ROOT;
 use crate::command::{ClusterFlags, ClusterLocation, cluster_dir, federation, preflight};
 use crate::net::{Egress, Links, Namespaces};
-use anyhow::{Context, bail};
+use anyhow::bail;
 use clap::Args;
 use futures::future::LocalBoxFuture;
-use raftsman_cli::machine::{Cgroups, PLAN_FILE, mount_points, real_path, unmount_below};
+use raftsman_cli::machine::{Cgroups, PLAN_FILE};
 use raftsman_config::lease_page_path;
 use raftsman_util::error::error_chain;
 use std::path::{Path, PathBuf};
@@ -59,9 +60,8 @@ async fn remove_cluster(
     let processes = cgroups.pids().len();
     errors.extend(cgroups.kill().err());
 
-    let state = if existed { own_entries(dir, is_default) } else { Vec::new() };
-    // Skip symlinks: they lead to mounts that are not the cluster's.
-    errors.extend(state.iter().filter(|entry| !entry.is_symlink()).flat_map(|entry| unmount_below(entry)));
+    let state = if existed { Contents::of(name, dir)? } else { Contents::default() };
+    errors.extend(state.hosts.iter().flat_map(|host| contents::unmount_host(host)));
 
     let links = Links::new()?;
     let namespaces = Namespaces::default();
@@ -83,10 +83,10 @@ async fn remove_cluster(
     errors.extend(Egress::default().close(name).err());
     errors.extend(cgroups.remove());
     cgroups.remove_empty_parents();
-    state.iter().for_each(|entry| remove_lease_page(entry));
+    state.hosts.iter().for_each(|host| remove_lease_page(host));
 
     if existed && !options.keep_data {
-        errors.extend(remove_state(dir, &state).err());
+        errors.extend(state.remove().err());
     }
     drop(lock);
 
@@ -113,46 +113,11 @@ fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> {
     std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path())
 }
 
-/// Whether `up` creates or reads an entry of this name in a cluster's directory.
-fn is_cluster_entry(entry: &Path) -> bool {
-    let name = entry.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-    [PLAN_FILE, "admin.kubeconfig", "pki", "images"].contains(&name)
-        || is_host(name.strip_suffix(".env").unwrap_or(name))
-}
-
-/// Rejects a directory for a new cluster if `down` would mistake an existing `pki` or `images` for the cluster's and
-/// delete it.
-pub(super) fn check_unclaimed(dir: &Path) -> anyhow::Result<()> {
-    let pki = dir.join("pki");
-    let images = dir.join("images");
-    let is_key = |entry: PathBuf| ["ca.crt", "ca.key", "sa.key"].iter().any(|name| entry.ends_with(name));
-    let is_store = ["layers", "refs"].iter().all(|name| images.join(name).is_dir());
-    let is_ours = [entries(&pki).all(is_key), is_store || entries(&images).next().is_none()];
-
-    // For a symlink, `down` removes only the link.
-    match [pki, images].into_iter().zip(is_ours).find(|(path, is_ours)| !is_ours && !path.is_symlink()) {
-        Some((path, _)) => bail!(
-            "{} holds other files, which `raftsman down` would delete with the cluster; choose an empty directory with --dir",
-            path.display()
-        ),
-        None => Ok(()),
-    }
-}
-
 /// Whether a directory is a local cluster's: it has a readable plan. At the default location, the remains of an interrupted
 /// `up` or a broken plan count too. A real host's data directory, which may be there as well, does not.
 fn holds_cluster(dir: &Path, is_default: bool) -> bool {
     let has_remains = || dir.join(PLAN_FILE).exists() || entries(dir).all(|entry| is_cluster_entry(&entry));
     matches!(cluster_dir::read(dir), Ok(Some(_))) || (is_default && dir.is_dir() && has_remains())
-}
-
-/// The entries that belong to the cluster, with the plan last so that an interrupted `down` can be repeated. A `--dir`
-/// directory, a symlink's target and a mounted disk may also hold unrelated files.
-fn own_entries(dir: &Path, is_default: bool) -> Vec<PathBuf> {
-    let is_dedicated = is_default && !dir.is_symlink() && !raftsman_sys::is_mount_point(dir);
-    let mut own: Vec<PathBuf> = entries(dir).filter(|entry| is_dedicated || is_cluster_entry(entry)).collect();
-    own.sort_by_key(|entry| entry.ends_with(PLAN_FILE));
-    own
 }
 
 /// Removes a stopped node's fencing lease page, which lives outside the host's directory.
@@ -178,37 +143,9 @@ fn is_own(entry: &str, name: &str) -> bool {
     host == "br" || is_host(host)
 }
 
-fn is_host(name: &str) -> bool {
-    let number = name.strip_prefix(['m', 'n']).unwrap_or_default();
-    !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit())
-}
-
-/// Removes the cluster's entries, and the directory if nothing else is in it.
-fn remove_state(dir: &Path, entries: &[PathBuf]) -> anyhow::Result<()> {
-    // Never delete through a mount that could not be unmounted: leftovers are better than lost data.
-    let mounts = mount_points();
-    let mut inside = entries.iter().filter(|entry| !entry.is_symlink()).map(|entry| real_path(entry));
-    if inside.any(|entry| mounts.iter().any(|mount| mount.starts_with(&entry))) {
-        bail!("{} is kept: something is still mounted below it", dir.display());
-    }
-
-    for entry in entries {
-        let removed = if entry.is_dir() { std::fs::remove_dir_all(entry) } else { std::fs::remove_file(entry) };
-        match removed {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
-            removed => removed.with_context(|| format!("remove {}", entry.display()))?,
-        }
-    }
-
-    // Fails if other files are left, which the caller reports.
-    let _ = std::fs::remove_dir(dir);
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plan::{LocalCluster, choose_ranges};
 
     #[test]
     fn directory_without_plan_is_not_a_cluster() {
@@ -220,33 +157,6 @@ mod tests {
         assert!(!holds_cluster(dir, true), "a real node's data");
         std::fs::write(dir.join(PLAN_FILE), "name: the file of `pki init`").unwrap();
         assert!(!holds_cluster(dir, false));
-    }
-
-    #[test]
-    fn no_cluster_is_created_over_other_keys_or_images() {
-        for (file, accepted) in
-            [("photos/a.png", true), ("pki/ca.key", true), ("images/logo.png", false), ("pki/ca/ca.key", false)]
-        {
-            let top = tempfile::tempdir().unwrap();
-            let path = top.path().join(file);
-            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
-            std::fs::write(path, "").unwrap();
-            assert_eq!(check_unclaimed(top.path()).is_ok(), accepted, "{file}");
-        }
-    }
-
-    #[test]
-    fn keeps_unrelated_files() {
-        let top = tempfile::tempdir().unwrap();
-        let dir = top.path().join("mine");
-        let cluster = LocalCluster::plan("web", &dir, "c-1", choose_ranges(&[]).unwrap(), 1, 1).unwrap();
-        for left in [Vec::new(), vec![dir.join("photos")]] {
-            cluster_dir::write(&cluster).unwrap();
-            left.iter().for_each(|other| std::fs::create_dir(other).unwrap());
-            assert!(holds_cluster(&dir, false));
-            remove_state(&dir, &own_entries(&dir, false)).unwrap();
-            assert_eq!((dir.exists(), entries(&dir).collect::<Vec<_>>()), (!left.is_empty(), left));
-        }
     }
 
     #[test]

@@ -1,10 +1,10 @@
 //! Idempotently creates a host's missing namespace, link and process.
 
+use crate::command::contents;
 use crate::host::HostProcess;
 use crate::net::{Egress, Links, Namespaces, enter};
 use crate::plan::{LocalCluster, LocalHost};
 use anyhow::{Context, bail, ensure};
-use raftsman_cli::machine::unmount_below;
 use raftsman_config::Ports;
 use std::path::{Path, PathBuf};
 
@@ -72,7 +72,7 @@ pub async fn power_off(
 
     let process = HostProcess::new(cluster, host, namespaces)?;
     tokio::task::spawn_blocking(move || process.kill_all()).await??;
-    let errors = unmount_below(&cluster.host_dir(host));
+    let errors = contents::unmount_host(&cluster.host_dir(host));
 
     // Remove the link first: a namespace is destroyed some time after its last user, and the link's name stays in use
     // until then.

@@ -1,12 +1,14 @@
 //! `raftsman host`: lifecycle operations and fault injection for one host of a local cluster.
 
 use crate::command::progress::Progress;
-use crate::command::{ClusterFlags, ClusterLocation, cluster_dir, heal, join, preflight, restart};
+use crate::command::{ClusterFlags, ClusterLocation, cluster_dir, contents, heal, join, preflight, restart};
 use crate::host::HostProcess;
 use crate::net::{Links, Namespaces};
 use crate::plan::LocalCluster;
+use anyhow::Context;
 use clap::{Args, Subcommand};
 use futures::future::LocalBoxFuture;
+use raftsman_cli::confirm::Question;
 use raftsman_config::Role;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -41,9 +43,9 @@ enum HostCommand {
     /// Add a master, which joins the running cluster, or a node
     Add(AddOptions),
     /// Remove a host from the cluster and this machine, and delete its data
-    Remove(HostArg),
+    Remove(EraseOptions),
     /// Replace a master with a new, empty host, as if its machine were lost
-    Replace(HostArg),
+    Replace(EraseOptions),
 }
 
 /// The host to operate on.
@@ -51,6 +53,16 @@ enum HostCommand {
 struct HostArg {
     /// Host name: m1, m2, … or n1, n2, …
     host: String,
+}
+
+/// The host whose data is deleted.
+#[derive(Debug, Args)]
+struct EraseOptions {
+    #[command(flatten)]
+    host: HostArg,
+    /// Delete the host's local volumes without asking
+    #[arg(short, long)]
+    yes: bool,
 }
 
 /// The hosts to restart.
@@ -102,8 +114,8 @@ async fn dispatch(options: &HostOptions) -> anyhow::Result<ExitCode> {
     match &options.command {
         HostCommand::Restart(options) => restart::run(&cluster, options).await?,
         HostCommand::Add(options) => add(cluster, options).await?,
-        HostCommand::Remove(HostArg { host }) => remove(cluster, host).await?,
-        HostCommand::Replace(HostArg { host }) => replace(cluster, host).await?,
+        HostCommand::Remove(options) => remove(cluster, options).await?,
+        HostCommand::Replace(options) => replace(cluster, options).await?,
         HostCommand::Stop(HostArg { host }) => {
             let was_running = process(&cluster, host)?.stop()?;
             report(&cluster, host, if was_running { "stopped" } else { "was not running" });
@@ -175,6 +187,7 @@ async fn add(mut cluster: LocalCluster, options: &AddOptions) -> anyhow::Result<
 
     // Resume masters that an earlier attempt left in the plan.
     cluster.grow(masters.max(cluster.hosts_with_role(Role::Master).count() as u8), nodes)?;
+    contents::claim(&cluster)?;
     cluster_dir::write(&cluster)?;
 
     let mut progress = Progress::new();
@@ -201,15 +214,21 @@ async fn add(mut cluster: LocalCluster, options: &AddOptions) -> anyhow::Result<
     Ok(())
 }
 
-async fn remove(mut cluster: LocalCluster, host: &str) -> anyhow::Result<()> {
+async fn remove(mut cluster: LocalCluster, options: &EraseOptions) -> anyhow::Result<()> {
+    let host = &options.host.host;
     let _lock = cluster_dir::lock(&cluster.dir)?;
+    confirm_erasure(&cluster, options)?;
+
     join::remove(&mut cluster, host).await?;
     report(&cluster, host, "was removed");
     Ok(())
 }
 
-async fn replace(mut cluster: LocalCluster, host: &str) -> anyhow::Result<()> {
+async fn replace(mut cluster: LocalCluster, options: &EraseOptions) -> anyhow::Result<()> {
+    let host = &options.host.host;
     let _lock = cluster_dir::lock(&cluster.dir)?;
+    confirm_erasure(&cluster, options)?;
+
     let mut progress = Progress::new();
     progress.begin("replace");
     join::replace(&mut cluster, host, JOIN_TIMEOUT, &progress).await?;
@@ -217,11 +236,50 @@ async fn replace(mut cluster: LocalCluster, host: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
+fn confirm_erasure(cluster: &LocalCluster, options: &EraseOptions) -> anyhow::Result<()> {
+    if options.yes {
+        return Ok(());
+    }
+
+    match erasure_question(cluster, &options.host.host)? {
+        Some(question) => question.ask().context("nothing was changed"),
+        None => Ok(()),
+    }
+}
+
+/// Asks about a host's local volumes. Its disk knows them better than the API, which may be down, and has forgotten those
+/// whose PersistentVolume was deleted or was lost in a restore.
+fn erasure_question(cluster: &LocalCluster, host: &str) -> anyhow::Result<Option<Question>> {
+    let dir = cluster.host_dir(cluster_dir::host(cluster, host)?).join(contents::VOLUMES_DIR);
+
+    let entries = contents::entries(&dir)?;
+    let volumes: Vec<&str> = entries.iter().map(|entry| contents::name_of(entry)).collect();
+    if volumes.is_empty() {
+        return Ok(None);
+    }
+
+    let volumes = volumes.join(", ");
+    Ok(Some(Question::new(format!("this deletes the only copy of the volumes {volumes}, in {}", dir.display()))))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::plan::choose_ranges;
     use std::path::Path;
+
+    #[test]
+    fn erasing_a_host_asks_about_its_volumes() {
+        let dir = tempfile::tempdir().unwrap();
+        let cluster = LocalCluster::plan("web", dir.path(), "c", choose_ranges(&[]).unwrap(), 1, 2).unwrap();
+        std::fs::create_dir_all(dir.path().join("n1/node/local-path/pvc-1")).unwrap();
+        std::fs::create_dir_all(dir.path().join("n2/node/local-path")).unwrap();
+
+        let question = |host| erasure_question(&cluster, host).unwrap();
+
+        assert!(question("n1").unwrap().consequence.contains("the only copy of the volumes pvc-1"));
+        assert_eq!((question("n2"), question("m1")), (None, None));
+    }
 
     #[test]
     fn host_status_names_cluster() {

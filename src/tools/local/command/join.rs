@@ -1,6 +1,7 @@
 //! Adds, removes and replaces hosts of a running local cluster, by the same procedure as on real machines.
 
 use crate::command::cluster_dir;
+use crate::command::contents::{self, Contents};
 use crate::command::down::remove_lease_page;
 use crate::command::heal;
 use crate::command::progress::Progress;
@@ -162,7 +163,7 @@ pub async fn remove(cluster: &mut LocalCluster, name: &str) -> anyhow::Result<()
     }
 
     power_off_and_erase(cluster, &host).await?;
-    remove_all(&cluster.host_dir(&host))?;
+    contents::remove_host_link(cluster, &cluster.host_dir(&host))?;
 
     if host.is_node() {
         raftsman_cli::pki::revoke_node(&api, name).await?;
@@ -258,61 +259,5 @@ async fn await_majority_without(cluster: &LocalCluster, name: &str) -> anyhow::R
 async fn power_off_and_erase(cluster: &LocalCluster, host: &LocalHost) -> anyhow::Result<()> {
     heal::power_off(cluster, host, &Namespaces::default(), &Links::new()?).await?;
     remove_lease_page(&cluster.host_dir(host));
-    erase_dir(&cluster.host_dir(host))
-}
-
-/// Removes a directory recursively. A symlink points to the host's own disk, which is emptied but stays linked.
-fn erase_dir(dir: &Path) -> anyhow::Result<()> {
-    if !dir.is_symlink() {
-        return remove_all(dir);
-    }
-    for entry in std::fs::read_dir(dir).with_context(|| dir.display().to_string())? {
-        remove_all(&entry.with_context(|| dir.display().to_string())?.path())?;
-    }
-    Ok(())
-}
-
-/// Removes a file, a symlink (not its target) or a directory tree, if it exists.
-fn remove_all(path: &Path) -> anyhow::Result<()> {
-    let removed = match path.symlink_metadata() {
-        Ok(metadata) if metadata.is_dir() => std::fs::remove_dir_all(path),
-        Ok(_) => std::fs::remove_file(path),
-        Err(error) => Err(error),
-    };
-    match removed {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            Err(error).with_context(|| path.display().to_string())
-        }
-        _ => Ok(()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn linked_disk_is_emptied_and_stays_linked() {
-        let top = tempfile::tempdir().unwrap();
-        let disk = top.path().join("disk");
-        let elsewhere = top.path().join("elsewhere");
-        std::fs::create_dir_all(disk.join("store/log")).unwrap();
-        std::fs::create_dir_all(&elsewhere).unwrap();
-        std::fs::write(disk.join("config.yaml"), "x").unwrap();
-        std::fs::write(elsewhere.join("kept"), "x").unwrap();
-        std::os::unix::fs::symlink(&elsewhere, disk.join("link")).unwrap();
-        let host = top.path().join("m1");
-        std::os::unix::fs::symlink(&disk, &host).unwrap();
-
-        erase_dir(&host).unwrap();
-        assert!(host.is_symlink() && std::fs::read_dir(&disk).unwrap().next().is_none());
-        assert!(elsewhere.join("kept").exists());
-
-        remove_all(&host).unwrap();
-        assert!(!host.is_symlink() && disk.exists());
-
-        erase_dir(&elsewhere).unwrap();
-        assert!(!elsewhere.exists());
-        erase_dir(&elsewhere).unwrap();
-    }
+    Contents::of_host(cluster, &cluster.host_dir(host))?.remove()
 }

@@ -1,8 +1,10 @@
 //! Subcommands for local clusters. They need a multi-threaded Tokio runtime with I/O and time enabled.
 
+mod adopt;
 mod backend;
 mod candidates;
 pub mod cluster_dir;
+mod contents;
 pub mod down;
 pub mod federation;
 mod gateway;

@@ -1,7 +1,7 @@
 //! `raftsman up --restore`: creates a new cluster from a backup.
 
-use crate::command::cluster_dir;
 use crate::command::heal::binary_path;
+use crate::command::{cluster_dir, contents};
 use crate::plan::{Ipv6Ranges, LocalCluster, PlanError, Ranges, choose_ranges, find_overlap};
 use anyhow::{Context, bail};
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
@@ -66,14 +66,13 @@ impl Backup {
     }
 
     /// Restores the first master's data. The other masters start empty and replicate from it.
-    pub fn restore(&self, cluster: &mut LocalCluster) -> anyhow::Result<()> {
-        if let Err(error) = self.restore_first_master(cluster) {
-            cluster_dir::remove_plan(cluster)?;
-            return Err(error);
+    pub fn restore(&self, cluster: &LocalCluster) -> anyhow::Result<()> {
+        let restored = self.restore_first_master(cluster);
+        if restored.is_err() {
+            contents::abandon(cluster)?;
         }
 
-        cluster.restoring = false;
-        cluster_dir::write(cluster)
+        restored
     }
 
     fn restore_first_master(&self, cluster: &LocalCluster) -> anyhow::Result<()> {

@@ -4,8 +4,8 @@ use crate::command::heal::{self, Healed};
 use crate::command::progress::Progress;
 use crate::command::restore::Backup;
 use crate::command::{
-    ClusterFlags, ClusterLocation, backend, cluster_dir, down, federation, gateway, image, join, preflight, restart,
-    sample, status, upgrade_check, wait,
+    ClusterFlags, ClusterLocation, adopt, backend, cluster_dir, contents, federation, gateway, image, join, preflight,
+    restart, sample, status, upgrade_check, wait,
 };
 use crate::net::{Egress, Links, Namespaces};
 use crate::plan::{LocalCluster, choose_ranges};
@@ -152,7 +152,7 @@ async fn start_or_repair(options: &UpOptions, location: &ClusterLocation, hub: O
     let timeout = Duration::from_secs(options.timeout);
 
     if !dir.join(PLAN_FILE).exists() {
-        down::check_unclaimed(dir)?;
+        contents::check_unused(&location.name, dir)?;
     }
     let _lock = cluster_dir::lock(dir)?;
     let links = Links::new()?;
@@ -169,6 +169,10 @@ async fn start_or_repair(options: &UpOptions, location: &ClusterLocation, hub: O
         cluster.name, cluster.subnet, cluster.network.pod_cidr, cluster.network.service_cidr
     ));
 
+    if options.restore.is_some() {
+        adopt::complete_restore(&mut cluster, &links, timeout, &mut progress).await?;
+    }
+
     let namespaces = Namespaces::default();
     start_hosts(&cluster, &present, &namespaces, &links, &mut progress).await?;
 
@@ -184,7 +188,11 @@ async fn start_or_repair(options: &UpOptions, location: &ClusterLocation, hub: O
     let api = wait::client(&cluster).await?;
 
     progress.begin("nodes");
-    wait::nodes(&cluster, &api, &namespaces, timeout, &progress).await?;
+    if options.restore.is_some() {
+        wait::restored_nodes(&cluster, &api, &namespaces, timeout, &progress).await?;
+    } else {
+        wait::nodes(&cluster, &api, &namespaces, timeout, &progress).await?;
+    }
     progress.done(&format!("{nodes} ready"));
 
     if options.upgrade {
@@ -246,13 +254,13 @@ async fn plan(
     let backup = options.restore.as_ref().map(|file| Backup::open(file, &options.passphrase)).transpose()?;
     let existing = cluster_dir::read(&location.dir)?;
     let switches_backend = existing.as_ref().is_some_and(|cluster| cluster.network.backend != options.backend);
-    let mut cluster = match existing {
+    let cluster = match existing {
         Some(cluster) => update_plan(options, cluster, links).await?,
         None => create_plan(options, location, hub, links, backup.as_ref(), progress).await?,
     };
 
     if let Some(backup) = backup
-        && let Err(error) = backup.restore(&mut cluster)
+        && let Err(error) = backup.restore(&cluster)
     {
         // The cluster no longer exists, so release its addresses.
         links.remove(&cluster.bridge_name()).await?;
@@ -390,6 +398,7 @@ async fn update_plan(options: &UpOptions, mut cluster: LocalCluster, links: &Lin
         cluster.check_subnets_free(&links.used_ranges().await?)?;
     }
 
+    contents::claim(&cluster)?;
     cluster_dir::write(&cluster)?;
     Ok(cluster)
 }
@@ -438,6 +447,7 @@ async fn create_plan(
     cluster.sample = options.wants_sample(backup.is_none() && hub.is_none());
     cluster.restoring = backup.is_some();
     cluster.hub = hub.map(str::to_owned);
+    contents::claim(&cluster)?;
 
     let Some(backup) = backup else {
         cluster_dir::write(&cluster)?;
@@ -447,7 +457,7 @@ async fn create_plan(
 
     backup.write(&cluster)?;
     if let Err(error) = links.ensure_bridge(&cluster).await {
-        cluster_dir::remove_plan(&cluster)?;
+        contents::abandon(&cluster)?;
         return Err(error.into());
     }
     Ok(cluster)

@@ -1,5 +1,6 @@
 //! Waits for hosts to become ready, and fails early if one of their processes exits.
 
+use crate::command::adopt;
 use crate::command::progress::Progress;
 use crate::host::{HostProcess, last_lines};
 use crate::net::Namespaces;
@@ -77,12 +78,35 @@ pub async fn nodes_matching(
     progress: &Progress,
     condition: fn(&Value) -> bool,
 ) -> anyhow::Result<()> {
+    poll_nodes(cluster, api, namespaces, timeout, progress, ACCEPT_SUMMARY, condition).await
+}
+
+/// Waits until every node of a restored cluster has itself reported that it is ready.
+pub async fn restored_nodes(
+    cluster: &LocalCluster,
+    api: &Cluster,
+    namespaces: &Namespaces,
+    timeout: Duration,
+    progress: &Progress,
+) -> anyhow::Result<()> {
+    poll_nodes(cluster, api, namespaces, timeout, progress, "application/json", adopt::has_reported).await
+}
+
+async fn poll_nodes(
+    cluster: &LocalCluster,
+    api: &Cluster,
+    namespaces: &Namespaces,
+    timeout: Duration,
+    progress: &Progress,
+    accept: &str,
+    condition: fn(&Value) -> bool,
+) -> anyhow::Result<()> {
     let start = Instant::now();
     let hosts: Vec<&LocalHost> = cluster.nodes().collect();
 
     loop {
         let mut waiting: Vec<String> = Vec::new();
-        match api.get("/api/v1/nodes", ACCEPT_SUMMARY).await {
+        match api.get("/api/v1/nodes", accept).await {
             Ok(list) => {
                 let ready: BTreeSet<&str> = items(&list).filter(|node| condition(node)).filter_map(name).collect();
                 waiting.extend(hosts.iter().filter(|host| !ready.contains(host.name.as_str())).map(|h| h.name.clone()));

@@ -93,7 +93,8 @@ pub struct LocalCluster {
     /// Whether the sample has yet to be deployed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub sample: bool,
-    /// Whether `up --restore` has yet to write the backup's data. Until then the masters would start empty.
+    /// Whether `up --restore` has yet to write and adopt the backup's data. Until then the masters would start empty, or
+    /// reject the nodes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restoring: bool,
     /// The hub for which `up --federation` created this cluster, and with which `down` removes it.

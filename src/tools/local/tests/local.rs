@@ -100,6 +100,7 @@ fn raftsman_for(name: &str, args: &[&str]) -> anyhow::Result<ExitCode> {
 fn down() {
     for name in [NAME, OUTSIDE] {
         raftsman_for(name, &["down"]).expect("down");
+        let _ = std::fs::remove_dir_all(dir_of(name));
     }
 }
 
@@ -276,7 +277,7 @@ async fn hosts_live_and_die() {
     assert!(error.contains("\"m7\"") && error.contains("m1, n1, n2"), "{error}");
 
     // A mount below the directory, as a pod would have one.
-    let mounted = cluster.host_dir(m1).join("a mount");
+    let mounted = cluster.host_dir(m1).join("kubelet/a mount");
     std::fs::create_dir_all(&mounted).unwrap();
     nix::mount::mount(Some("tmpfs"), &mounted, Some("tmpfs"), nix::mount::MsFlags::empty(), None::<&str>).unwrap();
 
@@ -287,8 +288,11 @@ async fn hosts_live_and_die() {
         .collect();
     assert!(pids.len() >= 4, "{pids:?}");
 
+    raftsman(&["down"]).unwrap();
+    assert!(dir().join("m1.env").exists() && dir().join("m1/child").exists(), "the test's own files stay");
+    assert!(["cluster.yaml", "pki", "m1/config.yaml", "m1/kubelet"].iter().all(|file| !dir().join(file).exists()));
+
     down();
-    assert!(!dir().exists());
     assert!(!mount_points().iter().any(|path| path.starts_with(dir()) || path.ends_with(format!("{NAME}-m1"))));
     assert!(links.names(&format!("{NAME}-")).await.unwrap().is_empty());
     assert!(!Egress::default().is_open(NAME));
