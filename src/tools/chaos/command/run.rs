@@ -1,5 +1,6 @@
 //! `raftsman chaos run`: one trial, with the faults of a scenario or with a generated schedule.
 
+use super::bystanders;
 use super::coverage::Coverage;
 use super::kinds::{FaultKind, ScheduleConfig, WARMUP_PERIOD};
 use super::options::RunOptions;
@@ -51,10 +52,16 @@ pub(super) async fn run(flags: &ClusterFlags, options: &RunOptions) -> anyhow::R
         interval: options.every,
     };
     if let Some(seed) = seed {
-        steps = generate(&config, seed)?;
+        // Fails before the manifests are applied.
+        generate(&config, seed)?;
+    } else {
+        let fits = length.is_none_or(|length| steps.iter().all(|step| step.end() <= length));
+        ensure!(fits, "--for: too short for the faults of the scenario");
     }
-    let fits = length.is_none_or(|length| steps.iter().all(|step| step.end() <= length));
-    ensure!(fits, "--for: too short for the faults of the scenario");
+
+    if !test.yes {
+        bystanders::confirm(&testbed, &scenario, &steps).await?;
+    }
 
     let session = Session::start(testbed, scenario, &kinds).await?;
     let mut coverage = Coverage::new(&session.targets);
