@@ -228,6 +228,9 @@ pub(crate) async fn attach(inner: &Arc<Inner>, uid: &str, name: &str, io: Attach
     // With piped input, the supervisor ends the session at EOF. Returning earlier would lose input that it has not read
     // yet.
     let piped_input = stdin.is_some() && !running.record.spec.tty;
+    let is_release_0_2 = status::processes(&inner.config.pod(uid))?.is_some_and(|processes| processes.revision == 0);
+    // Such a supervisor ends that session without a reply.
+    let may_close_silently = is_release_0_2 && piped_input && !running.record.spec.stdin_once;
     let listeners: Vec<mpsc::Sender<Bytes>> = [&stdout, &stderr].into_iter().flatten().cloned().collect();
     let pipes = StdioPipes::new(stdin, [stdout, stderr]).map_err(io_error(&context))?;
 
@@ -252,7 +255,7 @@ pub(crate) async fn attach(inner: &Arc<Inner>, uid: &str, name: &str, io: Attach
     };
     tokio::pin!(disconnected);
 
-    loop {
+    let result = loop {
         let size = async {
             match &mut resize {
                 Some(sizes) => sizes.recv().await,
@@ -261,20 +264,25 @@ pub(crate) async fn attach(inner: &Arc<Inner>, uid: &str, name: &str, io: Attach
         };
         tokio::select! {
             reply = client.receive() => match reply {
-                Ok(Some(Reply::Exited { .. }) | None) | Err(_) => break,
+                Ok(Some(Reply::Exited { .. } | Reply::Done)) => break Ok(()),
+                Ok(Some(Reply::Failed { message, .. })) => break Err(RuntimeError::Transient(format!("{context}: {message}"))),
                 Ok(Some(_)) => {}
+                Ok(None) if may_close_silently => break Ok(()),
+                Ok(None) => break Err(RuntimeError::Transient(format!("{context}: the supervisor exited"))),
+                Err(error) => break Err(io_error(&context)(error)),
             },
             () = &mut disconnected, if !piped_input => return Ok(()),
             size = size => match size {
                 Some(size) => {
                     let resized = Request::Resize { width: size.width, height: size.height };
-                    client.send(&resized, &[]).await.map_err(io_error(&context))?;
+                    // If the supervisor has ended the session, its reply says why.
+                    let _ = client.send(&resized, &[]).await;
                 }
                 None => resize = None,
             },
         }
-    }
+    };
 
     output.finish().await;
-    Ok(())
+    result
 }

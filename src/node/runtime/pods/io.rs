@@ -13,8 +13,8 @@ use tokio::sync::{mpsc, watch};
 const CHUNK_SIZE: usize = 32 << 10;
 /// How long to wait for output of background children after a process has exited.
 const EXIT_GRACE: Duration = Duration::from_secs(1);
-/// Maximum pipe capacity (`fs.pipe-max-size`).
-const MAX_PIPE_SIZE: usize = 1 << 20;
+/// The most that a pipe holds at an exit. A supervisor enlarges it beyond `fs.pipe-max-size` for a slow attached client.
+const MAX_PIPE_SIZE: usize = 2 << 20;
 /// Delay after each discarded chunk, so that an abandoned `yes` does not use a whole CPU in the agent.
 const DISCARD_DELAY: Duration = Duration::from_millis(5);
 

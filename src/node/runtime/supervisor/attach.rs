@@ -1,17 +1,16 @@
 //! Clients attached to a container's standard streams.
-
-use crate::supervisor::log::Stream;
-use std::fs::File;
-use std::io::{self, Read, Write};
-use std::os::fd::OwnedFd;
-use std::time::{Duration, Instant};
+//!
+//! A client gets all output. One that does not read blocks its container's output until it disconnects, as with containerd.
 
 use crate::supervisor::create::set_nonblocking;
+use crate::supervisor::log::Stream;
+use nix::fcntl::{FcntlArg, fcntl};
+use std::fs::File;
+use std::io::{self, Read, Write};
+use std::os::fd::{AsRawFd, OwnedFd};
 
 /// Backpressure: above this many buffered bytes, the container's output is not read.
 const HIGH_WATER: usize = 256 << 10;
-/// A client that reads nothing for this long is dropped, so that it cannot block the container forever.
-const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// One output stream to an attached client.
 #[derive(Debug)]
@@ -20,22 +19,35 @@ pub(crate) struct Sink {
     pub file: File,
     /// Bytes not yet written.
     pub pending: Vec<u8>,
-    last_progress: Instant,
 }
 
 impl Sink {
-    /// Writes as much as possible. Returns false if the client is gone or stalled.
-    pub(crate) fn flush(&mut self) -> bool {
+    /// Writes as much as possible. Returns false if the client is gone.
+    fn flush(&mut self) -> bool {
         match self.file.write(&self.pending) {
             Ok(written) => {
                 self.pending.drain(..written);
-                self.last_progress = Instant::now();
                 true
             }
-            Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {
-                self.last_progress.elapsed() < STALL_TIMEOUT
-            }
-            Err(_) => false,
+            Err(error) => matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted),
+        }
+    }
+
+    /// Enlarges the pipe until it holds all pending output. Waiting for the client instead would lose that output when the
+    /// pod has completed and this process is stopped.
+    fn finish(mut self) -> io::Result<()> {
+        if self.pending.is_empty() {
+            return Ok(());
+        }
+
+        let pipe = self.file.as_raw_fd();
+        let capacity = fcntl(pipe, FcntlArg::F_GETPIPE_SZ)?;
+        let pending = i32::try_from(self.pending.len()).map_err(io::Error::other)?;
+        fcntl(pipe, FcntlArg::F_SETPIPE_SZ(capacity.saturating_add(pending)))?;
+
+        match self.file.write_all(&self.pending) {
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+            written => written,
         }
     }
 }
@@ -59,24 +71,19 @@ impl Attachment {
             }
             Ok(fd.map(File::from))
         };
-        let sink = |fd| -> io::Result<Option<Sink>> {
-            Ok(file(fd)?.map(|file| Sink { file, pending: Vec::new(), last_progress: Instant::now() }))
-        };
+        let sink = |fd| -> io::Result<Option<Sink>> { Ok(file(fd)?.map(|file| Sink { file, pending: Vec::new() })) };
         Ok(Self { container, stdin: file(stdin)?, sinks: [sink(stdout)?, sink(stderr)?] })
     }
 
     /// Queues output for this client.
     pub(crate) fn push(&mut self, stream: Stream, bytes: &[u8]) {
         if let Some(sink) = &mut self.sinks[stream as usize] {
-            if sink.pending.is_empty() {
-                sink.last_progress = Instant::now();
-            }
             sink.pending.extend_from_slice(bytes);
         }
         self.flush();
     }
 
-    /// Writes pending output and drops sinks whose client is gone or stalled.
+    /// Writes pending output and drops sinks whose client is gone.
     pub(crate) fn flush(&mut self) {
         for sink in &mut self.sinks {
             if sink.as_mut().is_some_and(|sink| !sink.pending.is_empty() && !sink.flush()) {
@@ -90,8 +97,9 @@ impl Attachment {
         self.sinks.iter().flatten().any(|sink| sink.pending.len() > HIGH_WATER)
     }
 
-    pub(crate) fn has_pending(&self) -> bool {
-        self.sinks.iter().flatten().any(|sink| !sink.pending.is_empty())
+    /// Hands over all pending output, and closes the streams.
+    pub(crate) fn finish(self) -> io::Result<()> {
+        self.sinks.into_iter().flatten().try_for_each(Sink::finish)
     }
 
     /// Reads client input. Returns `Some(0)` at EOF and `None` if there is nothing to read.
@@ -107,5 +115,33 @@ impl Attachment {
             self.stdin = None;
         }
         Some(read)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_that_has_read_nothing_gets_all_output_after_the_end() {
+        let (mut reader, writer) = io::pipe().unwrap();
+        let mut attachment = Attachment::new("c".to_owned(), [None, Some(writer.into()), None]).unwrap();
+
+        let mut sent = Vec::new();
+        for byte in (0..=u8::MAX).cycle() {
+            // These writes leave the pipe's pages partly empty.
+            let chunk = [byte; 2500];
+            attachment.push(Stream::Stdout, &chunk);
+            sent.extend(chunk);
+
+            if attachment.is_full() {
+                break;
+            }
+        }
+        attachment.finish().unwrap();
+
+        let mut received = Vec::new();
+        reader.read_to_end(&mut received).unwrap();
+        assert!(received == sent, "{} of {} bytes", received.len(), sent.len());
     }
 }

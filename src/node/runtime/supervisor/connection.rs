@@ -3,6 +3,7 @@
 use crate::supervisor::attach::Attachment;
 use crate::supervisor::protocol::Reply;
 use crate::supervisor::wire::{self, FrameReader};
+use std::fmt::Display;
 use std::fs::File;
 use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::net::UnixStream;
@@ -39,10 +40,26 @@ impl Connection {
         Self { stream, inbox: FrameReader::default(), role: Role::Requests, closed: false }
     }
 
+    /// Ends an attachment. `reply` is sent once the client's pipes hold all its output.
+    pub(crate) fn detach(&mut self, reply: &Reply) {
+        let Role::Attached(attachment) = std::mem::replace(&mut self.role, Role::Requests) else { return };
+
+        match attachment.finish() {
+            Ok(()) => self.reply(reply, &[]),
+            Err(error) => self.reply(&attach_failure(&error), &[]),
+        }
+        self.closed = true;
+    }
+
     /// Sends a reply. Closes the connection if the client is not keeping up.
     pub(crate) fn reply(&mut self, reply: &Reply, fds: &[RawFd]) {
         if wire::send(&self.stream.as_raw_fd(), reply, fds).is_err() {
             self.closed = true;
         }
     }
+}
+
+/// Tells an attached client that it has missed output.
+pub(crate) fn attach_failure(reason: &dyn Display) -> Reply {
+    Reply::Failed { message: format!("the output is incomplete: {reason}"), code: 128 }
 }

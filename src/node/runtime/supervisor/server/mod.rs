@@ -1,17 +1,16 @@
 //! The supervisor's event loop: one poll over the agent's connections, the containers' streams and child exits.
 
 mod adoption;
+mod attached;
 mod poll;
 mod requests;
 mod shutdown;
 
 use crate::cgroup::Hierarchies;
 use crate::supervisor::abandoned::AbandonedOutputs;
-use crate::supervisor::attach::Attachment;
 use crate::supervisor::connection::{Connection, Role};
 use crate::supervisor::container::{self, Container};
 use crate::supervisor::fence::Fence;
-use crate::supervisor::log::Stream;
 use crate::supervisor::namespaces::Sandbox;
 use crate::supervisor::protocol::{BootConfig, CONTAINERS, PROCESS_FILE, ProcessId, REVISION, Reply, Request, SOCKET};
 use crate::supervisor::userns::UserNamespace;
@@ -208,7 +207,7 @@ impl Server {
             if self.adoptions.attempt(&self.directory, &mut self.containers, Instant::now()) {
                 self.notify_subscribers();
             }
-            self.clean_up();
+            self.clean_up(&mut buffer);
             self.advance_shutdown();
         }
 
@@ -250,10 +249,7 @@ impl Server {
                 }
             }
             Token::Output(id, index) => {
-                let chunk = self.containers.get_mut(&id).and_then(|container| container.pump(index, buffer));
-                if let Some((stream, count)) = chunk {
-                    self.forward_to_attached(&id, stream, count, buffer);
-                }
+                self.pump(&id, index, buffer);
             }
             Token::Input(id) => {
                 if let Some(container) = self.containers.get_mut(&id) {
@@ -269,31 +265,12 @@ impl Server {
         }
     }
 
-    /// Sends the most recently logged output to the attached clients.
-    fn forward_to_attached(&mut self, id: &str, stream: Stream, count: usize, buffer: &mut [u8]) {
-        if self.attachments(id).next().is_none() {
-            return;
-        }
-        match self.containers.get(id).map(|container| container.log.last_chunk(stream, count, buffer)) {
-            Some(Ok(bytes)) => self.attachments(id).for_each(|attachment| attachment.push(stream, bytes)),
-            Some(Err(error)) => log_error(&format!("container {id}: attach: {error}\n")),
-            None => {}
-        }
-    }
-
     /// Freezes the pod, if it is fenced and may not run.
     fn enforce(&mut self) {
         if self.fence.as_mut().is_some_and(Fence::enforce) {
             self.notify_subscribers();
         }
         self.respawn_guard();
-    }
-
-    fn attachments(&mut self, container: &str) -> impl Iterator<Item = &mut Attachment> {
-        self.connections.values_mut().filter_map(move |connection| match &mut connection.role {
-            Role::Attached(attachment) if attachment.container == container => Some(attachment),
-            _ => None,
-        })
     }
 
     fn reap(&mut self) {
@@ -355,7 +332,7 @@ impl Server {
     }
 
     /// Removes finished outputs, containers and connections.
-    fn clean_up(&mut self) {
+    fn clean_up(&mut self, buffer: &mut [u8]) {
         for container in self.containers.values_mut() {
             container.outputs.retain(|output| !output.eof);
         }
@@ -363,6 +340,8 @@ impl Server {
         let finished: Vec<String> =
             self.containers.iter().filter(|(_, container)| container.is_finished()).map(|(id, _)| id.clone()).collect();
         for id in finished {
+            self.drain_to_attached(&id, buffer);
+
             let Some(container) = self.containers.get_mut(&id) else { continue };
             // Retry a failed write later, unless the host is shutting down.
             if container.finish(&self.hierarchies).is_err() && self.shutdown_since.is_none() {
@@ -371,7 +350,7 @@ impl Server {
 
             let code = container.exit_code();
             self.containers.remove(&id);
-            self.detach_all(&id, code);
+            self.detach_all(&id, &Reply::Exited { code });
             self.notify_subscribers();
         }
 
@@ -391,47 +370,12 @@ impl Server {
         self.connections.retain(|_, connection| !connection.closed);
     }
 
-    fn detach_all(&mut self, container: &str, code: i32) {
-        for connection in self.connections.values_mut() {
-            if matches!(&connection.role, Role::Attached(attachment) if attachment.container == container) {
-                if let Role::Attached(attachment) = &mut connection.role {
-                    attachment.flush();
-                }
-                connection.role = Role::Requests;
-                connection.reply(&Reply::Exited { code }, &[]);
-            }
-        }
-    }
-
     fn notify_subscribers(&mut self) {
         for connection in self.connections.values_mut() {
             if matches!(connection.role, Role::Subscriber) {
                 connection.reply(&Reply::Changed, &[]);
             }
         }
-    }
-
-    fn forward_client_input(&mut self, id: u64, buffer: &mut [u8]) {
-        let Some(Connection { role: Role::Attached(attachment), closed, .. }) = self.connections.get_mut(&id) else {
-            return;
-        };
-        let Some(read) = attachment.read(buffer) else {
-            return;
-        };
-        let Some(container) = self.containers.get_mut(&attachment.container) else {
-            return;
-        };
-
-        let eof = read == 0 && !container.start.tty;
-        // The container's stdin stays open for the next client, so this client would wait forever.
-        *closed |= eof && !container.start.stdin_once;
-
-        let Some(input) = &mut container.input else {
-            return;
-        };
-        input.pending.extend_from_slice(&buffer[..read]);
-        input.closing |= eof && container.start.stdin_once;
-        container.flush_input();
     }
 
     fn receive(&mut self, id: u64) {

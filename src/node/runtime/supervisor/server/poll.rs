@@ -120,7 +120,7 @@ impl Server {
         input.is_some_and(|input| !input.pending.is_empty())
     }
 
-    /// Whether an attached client is far behind a container's output. No more is read until it catches up or is dropped.
+    /// Whether an attached client is far behind a container's output. No more is read until it catches up or disconnects.
     fn has_slow_client(&self, container: &str) -> bool {
         self.all_attachments().any(|attachment| attachment.container == container && attachment.is_full())
     }
@@ -129,7 +129,6 @@ impl Server {
     fn poll_timeout(&self) -> PollTimeout {
         let needs_tick = self.shutdown_since.is_some()
             || !self.adoptions.is_empty()
-            || self.all_attachments().any(Attachment::has_pending)
             || self.containers.values().any(|container| container.exit.is_some() || container.has_stalled_output());
 
         if needs_tick { PollTimeout::try_from(TICK_INTERVAL).unwrap_or(PollTimeout::ZERO) } else { PollTimeout::NONE }

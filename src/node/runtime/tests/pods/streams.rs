@@ -206,3 +206,32 @@ async fn delivers_all_input_of_disconnected_client() {
     wait_for_exit(&pods, "a", "main").await;
     assert_eq!(log(&pods, "a", "main", LogOptions::default()).await, "300000\n");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn attached_client_gets_all_output_although_it_reads_only_after_the_pod_is_gone() {
+    let machine = TestHost::new().await;
+    let pods = machine.agent().await;
+    pods.create_pod(&pod("a")).await.unwrap();
+
+    // More than the client's pipe holds, and less than blocks the container.
+    let mut spec = machine.shell("main", "read go; seq 50000");
+    spec.stdin = true;
+    spec.stdin_once = true;
+    pods.start_container("a", &spec).await.unwrap();
+
+    let (stdin, receiver) = mpsc::channel(1);
+    let (stdout, out) = mpsc::channel(1);
+    stdin.send(Bytes::from_static(b"go\n")).await.unwrap();
+
+    let io = AttachIo { stdin: Some(receiver), stdout: Some(stdout), ..NO_IO };
+    let reading = async {
+        wait_for_exit(&pods, "a", "main").await;
+        pods.remove_pod("a").await.unwrap();
+        collect(out).await
+    };
+    let (attached, out) = tokio::join!(pods.attach("a", "main", io), reading);
+
+    attached.unwrap();
+    let expected: String = (1..=50_000).map(|number| format!("{number}\n")).collect();
+    assert!(out == expected, "{} of {} bytes", out.len(), expected.len());
+}
