@@ -164,23 +164,17 @@ impl LogReader {
                 return Ok(false);
             }
 
-            let open_inode = current.as_ref().and_then(|file| file.metadata().ok()).map(|metadata| metadata.ino());
-            let newest = fs::metadata(&self.path).ok().map(|metadata| metadata.ino());
-            if newest.is_none() || open_inode == newest {
-                return Ok(true);
-            }
+            let next = next_file(&self.path, current.as_ref()).map_err(io_error(&self.context))?;
+            let Some(next) = next else { return Ok(true) };
 
-            // The log was rotated: finish the old file before opening the new one.
+            // The log was rotated: finish the old file before reading the new one.
             if let Some(file) = current
                 && !self.drain(file, sender).await?
             {
                 return Ok(false);
             }
 
-            *current = File::open(&self.path).ok();
-            if current.is_none() {
-                return Ok(true);
-            }
+            *current = Some(next);
         }
     }
 
@@ -212,20 +206,57 @@ impl LogReader {
     }
 }
 
+/// Opens the files of a log, newest first, each with its inode.
+///
+/// A rotation moves files to higher numbers, so this order misses none. It may meet a gap, or the same file twice.
+fn open_newest_first(path: &Path) -> io::Result<Vec<(File, u64)>> {
+    let mut files: Vec<(File, u64)> = Vec::new();
+
+    for n in 0..MAX_ROTATED_FILES {
+        let name = if n == 0 { path.to_owned() } else { rotated_path(path, n) };
+        let file = match File::open(name) {
+            Ok(file) => file,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            Err(error) => return Err(error),
+        };
+
+        let inode = file.metadata()?.ino();
+        if files.iter().all(|(_, known)| *known != inode) {
+            files.push((file, inode));
+        }
+    }
+
+    Ok(files)
+}
+
+/// The file that follows `current`, which a slow reader may have left several rotations behind. `None` if there is none yet.
+///
+/// # Errors
+/// Rotation has deleted `current`, and perhaps the files after it.
+fn next_file(path: &Path, current: Option<&File>) -> io::Result<Option<File>> {
+    let current = current.map(File::metadata).transpose()?.map(|metadata| metadata.ino());
+    if fs::metadata(path).is_ok_and(|newest| Some(newest.ino()) == current) {
+        return Ok(None);
+    }
+
+    let mut files = open_newest_first(path)?;
+    match files.iter().position(|(_, inode)| Some(*inode) == current) {
+        Some(position) => files.truncate(position),
+        None if current.is_some() && !files.is_empty() => {
+            return Err(io::Error::other("the log was rotated faster than it was read, so lines may be missing"));
+        }
+        None => {}
+    }
+
+    Ok(files.pop().map(|(file, _)| file))
+}
+
 /// Opens the files of a log, oldest first, each with its start offset.
 fn open_log_files(path: &Path, tail: Option<u64>) -> io::Result<Vec<(File, u64)>> {
     let mut files = Vec::new();
     let mut remaining = tail;
 
-    for n in 0..MAX_ROTATED_FILES {
-        let name = if n == 0 { path.to_owned() } else { rotated_path(path, n) };
-        let mut file = match File::open(name) {
-            Ok(file) => file,
-            // A container that has written nothing may have no file yet.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => break,
-            Err(error) => return Err(error),
-        };
-
+    for (mut file, _) in open_newest_first(path)? {
         let mut start = 0;
         if let Some(lines) = remaining {
             let mut content = Vec::new();
@@ -252,5 +283,32 @@ fn has_exited(container: &Path) -> bool {
         Some(state) => state.exit.is_some(),
         // The container was removed.
         None => !container.exists(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_reader_gets_every_rotated_file_or_an_error() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("0.log");
+        // Number 2 is the gap of a rotation in progress.
+        for (name, text) in [(rotated_path(&path, 3), "a"), (rotated_path(&path, 1), "b"), (path.clone(), "c")] {
+            fs::write(name, text).unwrap();
+        }
+
+        let mut text = String::new();
+        let mut current = None;
+        while let Some(mut file) = next_file(&path, current.as_ref()).unwrap() {
+            file.read_to_string(&mut text).unwrap();
+            current = Some(file);
+        }
+        assert_eq!(text, "abc");
+
+        let oldest = File::open(rotated_path(&path, 3)).unwrap();
+        fs::remove_file(rotated_path(&path, 3)).unwrap();
+        assert!(next_file(&path, Some(&oldest)).is_err());
     }
 }
