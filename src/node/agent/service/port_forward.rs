@@ -3,22 +3,30 @@
 use super::agent::{AgentService, Chunks, to_status};
 use crate::span::spawn_in_span;
 use bytes::Bytes;
-use futures::Stream;
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use nix::sched::{CloneFlags, setns};
 use raftsman_proto::v1::{Chunk, ForwardInput};
 use raftsman_runtime::interface::{ContainerPhase, ContainerStatus, PodSpec, PodStatus};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
+use std::pin::pin;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
+use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::io::ReaderStream;
 use tonic::{Status, Streaming};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const CHUNK_SIZE: usize = 32 * 1024;
 const QUEUE_CAPACITY: usize = 16;
+/// How long the pod has to read the remaining input of a call that has ended.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
+/// A server that listens on `localhost` may have bound either.
+const LOOPBACK: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
 
 /// Connects to localhost inside a network namespace, on a short-lived thread that enters it.
 async fn connect_in_netns(netns: PathBuf, port: u16) -> std::io::Result<TcpStream> {
@@ -26,8 +34,11 @@ async fn connect_in_netns(netns: PathBuf, port: u16) -> std::io::Result<TcpStrea
     let connect = move || {
         let namespace = std::fs::File::open(netns)?;
         setns(&namespace, CloneFlags::CLONE_NEWNET)?;
-        let address = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), port);
-        std::net::TcpStream::connect_timeout(&address, CONNECT_TIMEOUT)
+
+        let [ipv4, ipv6] = LOOPBACK.map(|ip| SocketAddr::new(ip, port));
+        let connect = |address| std::net::TcpStream::connect_timeout(&address, CONNECT_TIMEOUT);
+        // The first error is the more useful one, because the pod may have no IPv6.
+        connect(ipv4).or_else(|error| connect(ipv6).map_err(|_| error))
     };
 
     std::thread::Builder::new().name("port-forward".to_owned()).spawn(move || {
@@ -39,10 +50,10 @@ async fn connect_in_netns(netns: PathBuf, port: u16) -> std::io::Result<TcpStrea
     TcpStream::from_std(stream)
 }
 
-/// Connects from the node to the first of a pod's addresses that accepts.
-async fn connect_to_pod_ip(addresses: &[IpAddr], port: u16) -> std::io::Result<TcpStream> {
+/// Connects from the node to the first address that accepts.
+async fn connect_from_node(addresses: &[IpAddr], port: u16) -> std::io::Result<TcpStream> {
     let addresses: Vec<SocketAddr> = addresses.iter().map(|ip| SocketAddr::new(*ip, port)).collect();
-    tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(addresses.as_slice())).await?
+    timeout(CONNECT_TIMEOUT, TcpStream::connect(addresses.as_slice())).await?
 }
 
 /// Connects to localhost inside the pod, falling back to the pod IP for servers bound only to that. `pod_ip_only` skips
@@ -50,17 +61,17 @@ async fn connect_to_pod_ip(addresses: &[IpAddr], port: u16) -> std::io::Result<T
 async fn connect(pod: &PodStatus, host_ips: &[IpAddr], port: u16, pod_ip_only: bool) -> std::io::Result<TcpStream> {
     if pod_ip_only {
         let addresses = if pod.netns.is_some() { pod.addresses.as_slice() } else { host_ips };
-        return connect_to_pod_ip(addresses, port).await;
+        return connect_from_node(addresses, port).await;
     }
 
     let first = match &pod.netns {
         Some(netns) => connect_in_netns(netns.clone(), port).await,
-        None => TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await,
+        None => connect_from_node(&LOOPBACK, port).await,
     };
 
-    match (first, pod.addresses.first()) {
-        (Err(_), Some(ip)) => tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect((*ip, port))).await?,
-        (first, _) => first,
+    match first {
+        Err(_) if !pod.addresses.is_empty() => connect_from_node(&pod.addresses, port).await,
+        first => first,
     }
 }
 
@@ -94,55 +105,99 @@ pub(super) async fn forward(
     Ok(Box::pin(relay(stream, first.data, inputs)))
 }
 
+/// Relays until the pod closes its side, so data that it sends after the client's half-close is still delivered.
 fn relay(
-    stream: TcpStream,
+    mut stream: TcpStream,
     first: Bytes,
-    mut inputs: Streaming<ForwardInput>,
+    inputs: impl Stream<Item = Result<ForwardInput, Status>> + Send + 'static,
 ) -> impl Stream<Item = Result<Chunk, Status>> + Send {
-    let (mut reader, mut writer) = stream.into_split();
     let (sink, chunks) = mpsc::channel(QUEUE_CAPACITY);
 
-    let up = async move {
-        writer.write_all(&first).await?;
-        while let Ok(Some(input)) = inputs.message().await {
-            writer.write_all(&input.data).await?;
-        }
-        writer.shutdown().await
-    };
-
-    let down = async move {
-        loop {
-            let mut buffer = vec![0; CHUNK_SIZE];
-            let chunk = match reader.read(&mut buffer).await {
-                Ok(0) => return,
-                Ok(length) => {
-                    buffer.truncate(length);
-                    Ok(Chunk { data: buffer.into() })
-                }
-                Err(error) => Err(Status::unavailable(error.to_string())),
-            };
-
-            let last = chunk.is_err();
-            if sink.send(chunk).await.is_err() || last {
-                return;
-            }
-        }
-    };
-
     spawn_in_span(async move {
-        // The relay ends when the pod closes its side, so data sent after the client's half-close is still delivered.
-        let up = tokio_util::task::AbortOnDropHandle::new(spawn_in_span(up));
-        down.await;
-        drop(up);
+        if let Err(error) = copy_both_ways(&mut stream, first, inputs, &sink).await {
+            // Reset the connection, or the pod would take a truncated input for a complete one.
+            let _ = stream.set_zero_linger();
+            drop(stream);
+
+            let _ = sink.send(Err(error)).await;
+        }
     });
 
     ReceiverStream::new(chunks)
+}
+
+async fn copy_both_ways(
+    stream: &mut TcpStream,
+    first: Bytes,
+    inputs: impl Stream<Item = Result<ForwardInput, Status>>,
+    sink: &mpsc::Sender<Result<Chunk, Status>>,
+) -> Result<(), Status> {
+    let (reader, writer) = stream.split();
+    let mut sending = pin!(send_to_pod(first, inputs, writer));
+    let mut receiving = pin!(receive_from_pod(reader, sink));
+
+    let write_error = tokio::select! {
+        sent = &mut sending => sent?,
+        received = &mut receiving => {
+            received?;
+            if sink.is_closed() {
+                timeout(DRAIN_TIMEOUT, sending).await.map_err(|_| Status::cancelled("the client has disconnected"))??;
+            }
+            return Ok(());
+        }
+    };
+
+    // The pod may have replied before it stopped reading. Linux reports a reset only once, so if the write has got it,
+    // the read sees a normal end.
+    receiving.await?;
+    match write_error {
+        Some(error) if error.kind() == std::io::ErrorKind::ConnectionReset => {
+            Err(Status::unavailable(error.to_string()))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Returns the error of the write, if the pod has stopped reading.
+///
+/// # Errors
+/// The input has broken off.
+async fn send_to_pod(
+    first: Bytes,
+    inputs: impl Stream<Item = Result<ForwardInput, Status>>,
+    mut writer: WriteHalf<'_>,
+) -> Result<Option<std::io::Error>, Status> {
+    let mut chunks = pin!(stream::iter([Ok(first)]).chain(inputs.map_ok(|input| input.data)));
+
+    while let Some(data) = chunks.try_next().await? {
+        if let Err(error) = writer.write_all(&data).await {
+            return Ok(Some(error));
+        }
+    }
+
+    Ok(writer.shutdown().await.err())
+}
+
+/// Copies until the pod closes its side or the call ends.
+async fn receive_from_pod(reader: ReadHalf<'_>, sink: &mpsc::Sender<Result<Chunk, Status>>) -> Result<(), Status> {
+    let mut chunks = pin!(ReaderStream::with_capacity(reader, CHUNK_SIZE).take_until(sink.closed()));
+
+    while let Some(data) = chunks.try_next().await.map_err(|error| Status::unavailable(error.to_string()))? {
+        if sink.send(Ok(Chunk { data })).await.is_err() {
+            break;
+        }
+    }
+
+    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::plan::fixture::{exited, running, sandbox};
+    use std::io::ErrorKind;
+    use tokio::io::AsyncReadExt as _;
+    use tokio::net::TcpListener;
 
     #[test]
     fn connects_only_to_running_pods() {
@@ -151,11 +206,57 @@ mod tests {
         assert!(!is_running(&PodStatus { released: true, ..sandbox(vec![running("b", 0, 0)]) }));
     }
 
+    /// The node's end of a connection, and the pod's.
+    async fn connected_pair() -> (TcpStream, TcpStream) {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+        let node = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+
+        (node, listener.accept().await.unwrap().0)
+    }
+
+    #[tokio::test]
+    async fn input_that_breaks_off_resets_the_pods_connection() {
+        let (node, mut pod) = connected_pair().await;
+        let mut chunks = pin!(relay(node, Bytes::new(), stream::iter([Err(Status::unknown("connection lost"))])));
+
+        assert_eq!(pod.read(&mut [0]).await.unwrap_err().kind(), ErrorKind::ConnectionReset);
+        assert!(chunks.try_next().await.is_err());
+    }
+
+    #[tokio::test]
+    async fn a_reply_after_a_half_close_is_delivered() {
+        let (node, mut pod) = connected_pair().await;
+        let chunks = relay(node, Bytes::from_static(b"request"), stream::empty());
+
+        let mut request = Vec::new();
+        pod.read_to_end(&mut request).await.unwrap();
+        pod.write_all(&request).await.unwrap();
+        drop(pod);
+
+        let reply: Vec<Bytes> = chunks.map_ok(|chunk| chunk.data).try_collect().await.unwrap();
+        assert_eq!(reply.concat(), b"request");
+    }
+
+    #[tokio::test]
+    async fn reaches_a_listener_on_either_loopback_address() {
+        let host_network = PodStatus { netns: None, addresses: Vec::new(), ..sandbox(Vec::new()) };
+        let own_network = PodStatus { netns: Some("/proc/self/ns/net".into()), ..host_network.clone() };
+
+        for ip in LOOPBACK {
+            let listener = TcpListener::bind((ip, 0)).await.unwrap();
+            let address = listener.local_addr().unwrap();
+
+            for pod in [&host_network, &own_network] {
+                assert_eq!(connect(pod, &[], address.port(), false).await.unwrap().peer_addr().unwrap(), address);
+            }
+        }
+    }
+
     #[tokio::test]
     async fn only_port_forward_reaches_a_listener_on_localhost() {
         let pod_ip = IpAddr::from([127, 0, 0, 2]);
-        let on_localhost = tokio::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-        let on_pod_ip = tokio::net::TcpListener::bind((pod_ip, 0)).await.unwrap();
+        let on_localhost = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+        let on_pod_ip = TcpListener::bind((pod_ip, 0)).await.unwrap();
         let private = on_localhost.local_addr().unwrap();
         let public = on_pod_ip.local_addr().unwrap();
 

@@ -22,6 +22,7 @@ use raftsman_support::ReportService;
 use std::net::SocketAddr;
 use std::os::fd::AsFd;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
@@ -34,6 +35,12 @@ const MASTERS: &str = "raftsman:masters";
 const NODES: &str = "system:nodes";
 /// The certificate organization of administrators, who also have full API access.
 const ADMINISTRATORS: &str = "system:masters";
+
+/// The maximum of HTTP/2. Unread data also counts against this window, so with a smaller one a pod that does not read its
+/// input would stop all other requests on the connection.
+const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
+/// Ends the streams of a master that has vanished. An attachment would otherwise block its container's output forever.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The gRPC services of a node.
 #[derive(Clone)]
@@ -120,6 +127,8 @@ pub async fn serve(
     let log_search = logs.map(|logs| raftsman_logs::search::server(logs.store.clone(), only(None, "masters")));
 
     let router = Server::builder()
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
         .add_optional_service(log_search)
         .add_service(ImageStoreServer::with_interceptor(services.store, administrators))
         .add_service(AgentServer::with_interceptor(services.agent, only(None, "masters")))
@@ -152,7 +161,6 @@ mod tests {
     use raftsman_proto::v1::layers_client::LayersClient;
     use raftsman_proto::v1::support_client::SupportClient;
     use raftsman_proto::v1::{HostReportRequest, ListImagesRequest, MeetRequest};
-    use std::time::Duration;
     use tokio::io::AsyncReadExt;
     use tokio::net::TcpStream;
     use tonic::transport::{Certificate, ClientTlsConfig, Endpoint};

@@ -12,7 +12,6 @@ use raftsman_util::panic_guard::try_catch_async;
 use std::pin::Pin;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
-use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Status, Streaming};
 
@@ -59,13 +58,25 @@ pub(super) fn create_pipes(start: &StreamStart) -> (AttachIo, Pipes) {
     (io, Pipes { stdin, stdout, stderr, resize })
 }
 
+/// Forwards input until the call ends. `interrupt` ends the response early: with an error if the input breaks off, and
+/// without one if the client detaches.
 async fn forward_input(
     mut inputs: impl Stream<Item = Result<StreamInput, Status>> + Unpin,
     mut stdin: Option<mpsc::Sender<Bytes>>,
     resize: Option<mpsc::Sender<TerminalSize>>,
-    detached: CancellationToken,
+    interrupt: oneshot::Sender<Option<Status>>,
 ) {
-    while let Some(Ok(message)) = inputs.next().await {
+    while let Some(message) = inputs.next().await {
+        let message = match message {
+            Ok(message) => message,
+            // Reported before stdin closes, which the command would take for the end of its input.
+            Err(error) => {
+                let message = format!("the input is incomplete: {}", error.message());
+                let _ = interrupt.send(Some(Status::new(error.code(), message)));
+                return;
+            }
+        };
+
         match message.input {
             Some(Input::Stdin(data)) => {
                 if let Some(sender) = &stdin
@@ -82,7 +93,10 @@ async fn forward_input(
                     let _ = resize.try_send(TerminalSize { width: clamp(size.width), height: clamp(size.height) });
                 }
             }
-            Some(Input::Detach(true)) => return detached.cancel(),
+            Some(Input::Detach(true)) => {
+                let _ = interrupt.send(None);
+                return;
+            }
             Some(Input::StdinClosed(false) | Input::Detach(false) | Input::Start(_)) | None => {}
         }
     }
@@ -111,8 +125,8 @@ pub(super) fn run(
     let Pipes { stdin, stdout, stderr, resize } = pipes;
     let (sink, outputs) = mpsc::channel(QUEUE_CAPACITY);
     let (finished, last) = oneshot::channel();
-    let detached = CancellationToken::new();
-    let input_task = AbortOnDropHandle::new(spawn_in_span(forward_input(inputs, stdin, resize, detached.clone())));
+    let (interrupt, interrupted) = oneshot::channel();
+    let input_task = AbortOnDropHandle::new(spawn_in_span(forward_input(inputs, stdin, resize, interrupt)));
 
     spawn_in_span(async move {
         let last = match try_catch_async(work).await {
@@ -128,14 +142,17 @@ pub(super) fn run(
     spawn_in_span(async move {
         let respond = async {
             tokio::join!(forward_output(stdout, Output::Stdout, &sink), forward_output(stderr, Output::Stderr, &sink));
-            if let Ok(Some(last)) = last.await {
-                let _ = sink.send(last).await;
-            }
+            last.await.unwrap_or_else(|_| Some(Err(Status::unavailable("the node agent is shutting down"))))
         };
-        tokio::select! {
-            () = respond => {}
-            () = sink.closed() => {}
-            () = detached.cancelled() => {}
+
+        let last = tokio::select! {
+            biased;
+            Ok(error) = interrupted => error.map(Err),
+            last = respond => last,
+            () = sink.closed() => None,
+        };
+        if let Some(last) = last {
+            let _ = sink.send(last).await;
         }
     });
 
@@ -145,6 +162,21 @@ pub(super) fn run(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn input_that_breaks_off_fails_the_call_although_the_command_succeeds() {
+        let (io, pipes) = create_pipes(&StreamStart { stdin: true, ..StreamStart::default() });
+        let inputs = futures::stream::iter([Err(Status::out_of_range("message too large"))]);
+        let work = async move {
+            assert!(io.stdin.unwrap().recv().await.is_none());
+            Ok(Some(0))
+        };
+
+        let outputs: Vec<_> = run(inputs, pipes, work).collect().await;
+
+        let [Err(error)] = outputs.as_slice() else { panic!("{outputs:?}") };
+        assert_eq!(error.message(), "the input is incomplete: message too large");
+    }
 
     #[tokio::test]
     async fn a_command_outlives_its_client_and_gets_all_input() {
