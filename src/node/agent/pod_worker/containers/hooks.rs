@@ -21,8 +21,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-const POST_START_TIMEOUT: Duration = Duration::from_secs(600);
-
 /// Runs the hooks of the pod's containers in the background.
 pub struct Hooks {
     handle: Arc<PodHandle>,
@@ -43,7 +41,8 @@ impl Hooks {
         }
     }
 
-    /// Runs the `postStart` hook, if any, in the background. The pod's later containers wait for it.
+    /// Runs the `postStart` hook, if any, in the background. The pod's later containers wait for it. As with the
+    /// kubelet, it has no time limit.
     pub fn run_post_start(&self, state: &mut PodWorkerState, instance: &ContainerInstance<'_>, container: &Container) {
         let ContainerInstance { pod, attempt, pod_ip, .. } = *instance;
         let Some(hook) = post_start(container) else {
@@ -60,10 +59,14 @@ impl Hooks {
         let name = container.name.clone();
 
         spawn_in_span(async move {
-            let hook = run(pods.as_ref(), &uid, &name, pod_ip, &hook, POST_START_TIMEOUT);
-            let result = try_catch_async(hook)
-                .await
-                .unwrap_or_else(|panic| Err(panic.record("pod-worker", "running a postStart hook").to_string()));
+            let result = tokio::select! {
+                result = try_catch_async(run(pods.as_ref(), &uid, &name, pod_ip, &hook)) => result,
+                // The pod has been removed.
+                () = waker.closed() => return,
+            };
+
+            let result =
+                result.unwrap_or_else(|panic| Err(panic.record("pod-worker", "running a postStart hook").to_string()));
             if let Err(error) = &result {
                 emit(&pod, Some(&name), EventMessage::hook_failed("PostStartHook", error));
             }
@@ -108,7 +111,7 @@ impl Hooks {
         let emit = self.handle.event_emitter();
 
         spawn_in_span(async move {
-            let hook = run(pods.as_ref(), &uid, &name, address, &hook, timeout);
+            let hook = run_within(timeout, pods.as_ref(), &uid, &name, address, &hook);
             let result = try_catch_async(hook).await.unwrap_or_else(|panic| {
                 Err(panic.record("pod-worker", format!("running the preStop hook of container {name}")).to_string())
             });
@@ -156,25 +159,29 @@ fn post_start(container: &Container) -> Option<Hook> {
     Some(from_handler(container, container.lifecycle.as_ref()?.post_start.as_ref()?))
 }
 
-/// Runs the hook for at most `limit`.
-async fn run(
+async fn run(pods: &dyn Pods, uid: &str, name: &str, address: Option<IpAddr>, hook: &Hook) -> Result<(), String> {
+    match hook {
+        Hook::Sleep(duration) => {
+            tokio::time::sleep(*duration).await;
+            Ok(())
+        }
+        Hook::Action(Err(error)) => Err(error.clone()),
+        Hook::Action(Ok(target)) => run_hook(pods, uid, name, address, target).await.map_err(|error| error.to_string()),
+    }
+}
+
+/// Runs the hook for at most `limit`. A sleep that is cut short has not failed.
+async fn run_within(
+    limit: Duration,
     pods: &dyn Pods,
     uid: &str,
     name: &str,
     address: Option<IpAddr>,
     hook: &Hook,
-    limit: Duration,
 ) -> Result<(), String> {
-    match hook {
-        Hook::Sleep(duration) => {
-            tokio::time::sleep((*duration).min(limit)).await;
-            Ok(())
-        }
-        Hook::Action(Err(error)) => Err(error.clone()),
-        Hook::Action(Ok(target)) => match tokio::time::timeout(limit, run_hook(pods, uid, name, address, target)).await
-        {
-            Ok(result) => result.map_err(|error| error.to_string()),
-            Err(_) => Err(format!("timed out after {limit:?}")),
-        },
+    match tokio::time::timeout(limit, run(pods, uid, name, address, hook)).await {
+        Ok(result) => result,
+        Err(_) if matches!(hook, Hook::Sleep(_)) => Ok(()),
+        Err(_) => Err(format!("timed out after {limit:?}")),
     }
 }
