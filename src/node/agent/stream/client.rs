@@ -111,9 +111,11 @@ impl Client {
 
     /// Streams from one master after another until `shutdown`.
     pub async fn run(&mut self, shutdown: CancellationToken) {
-        let mut index: usize = rand::rng().random_range(0..self.masters().len().max(1));
-        // Half of the nodes go through the list backwards, so that those of a failed master move to two others.
-        let is_reversed: bool = rand::random();
+        let mut rotation = Rotation {
+            last: None,
+            index: rand::rng().random_range(0..self.masters().len().max(1)),
+            is_reversed: rand::random(),
+        };
 
         // A stream that starts before the first lease renewal would have to be restarted.
         let _ = tokio::time::timeout(
@@ -126,7 +128,7 @@ impl Client {
         while !shutdown.is_cancelled() {
             let masters = self.masters();
             self.known_masters.write().clone_from(&masters);
-            let Some(master) = masters.get(index % masters.len().max(1)).cloned() else {
+            let Some(master) = rotation.next(&masters) else {
                 tracing::error!("no masters are configured");
                 break;
             };
@@ -146,8 +148,6 @@ impl Client {
             self.desired.disconnected();
             self.known_masters.write().clone_from(&self.masters());
 
-            let step = if is_reversed { masters.len() - 1 } else { 1 };
-            index = index % masters.len() + step;
             failures = if was_synced { 0 } else { failures.saturating_add(1) };
 
             // Try the other masters immediately; back off only after a full round of failures.
@@ -223,6 +223,28 @@ impl Client {
     }
 }
 
+/// The order in which masters are tried.
+struct Rotation {
+    last: Option<String>,
+    /// Where to continue if `last` is not in the list.
+    index: usize,
+    /// Half of the nodes go through the list backwards, so that those of a failed master move to two others.
+    is_reversed: bool,
+}
+
+impl Rotation {
+    /// The neighbor of the last master. A stream can change the list, so the next index alone could name that master again.
+    fn next(&mut self, masters: &[String]) -> Option<String> {
+        if let Some(position) = masters.iter().position(|master| Some(master) == self.last.as_ref()) {
+            self.index = position + if self.is_reversed { masters.len() - 1 } else { 1 };
+        }
+
+        self.index = self.index.checked_rem(masters.len())?;
+        self.last = masters.get(self.index).cloned();
+        self.last.clone()
+    }
+}
+
 /// No gRPC connection to another host was established.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
@@ -254,6 +276,19 @@ async fn connect_tcp(uri: Uri) -> std::io::Result<TokioIo<TcpStream>> {
 mod tests {
     use super::*;
     use tonic::transport::ClientTlsConfig;
+
+    #[test]
+    fn leaves_a_master_whose_place_in_the_list_has_changed() {
+        let list = |names: &str| -> Vec<String> { names.split(' ').map(str::to_owned).collect() };
+
+        for (is_reversed, changed, expected) in [(false, "a d b c", "c"), (true, "b c d a", "a"), (false, "a c", "c")] {
+            let mut rotation = Rotation { last: None, index: 1, is_reversed };
+
+            assert_eq!(rotation.next(&list("a b c")).unwrap(), "b");
+            assert_eq!(rotation.next(&list(changed)).unwrap(), expected);
+            assert_eq!(rotation.next(&[]), None);
+        }
+    }
 
     #[tokio::test]
     async fn times_out_when_tls_handshake_stalls() {
