@@ -1,7 +1,7 @@
 //! Entry points for the fuzz targets in `chaos-tests/fuzz-targets`, which keep the decoders' own types private.
 
 use crate::auth::{OidcToken, Rule, TokenKeys, uncovered};
-use crate::stream::spdy::frame::{self, Frame};
+use crate::stream::spdy::frame::{Frame, FrameReader};
 use crate::stream::spdy::headers::HeaderDecoder;
 use k8s_openapi::api::rbac::v1::PolicyRule;
 use serde_json::Value;
@@ -59,7 +59,8 @@ pub fn is_oidc_token(text: &str) -> bool {
 pub async fn opens_spdy_stream(mut connection: &[u8]) -> bool {
     let mut headers = HeaderDecoder::new();
     let mut opened = false;
-    while let Ok(frame) = frame::read(&mut connection).await {
+    let mut frames = FrameReader::default();
+    while let Ok(frame) = frames.read(&mut connection).await {
         if let Frame::Open { block, .. } = frame {
             if headers.read(&block).is_err() {
                 break;

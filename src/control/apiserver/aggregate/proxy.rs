@@ -5,7 +5,7 @@
 use super::ApiService;
 use crate::auth::{EXTRA_HEADER_PREFIX, GROUP_HEADER, USER_HEADER, UserInfo};
 use crate::dialer::{DialTarget, TargetRef, Trust, dial, tls_connect};
-use crate::http::{Handler, HttpResponse, buffered, relayed};
+use crate::http::{Handler, HttpResponse, MAX_HEADER_BYTES, MAX_HEADER_FIELDS, buffered, relayed};
 use crate::stream::NodeClients;
 use crate::write::Api;
 use bytes::Bytes;
@@ -106,8 +106,11 @@ impl ApiService {
         let io = dial(nodes, &backend).await?;
         let identity = nodes.identity();
         let io = tls_connect(io, &host, &trust, identity.as_ref()).await.map_err(|error| self.unreachable(&error))?;
-        let (mut sender, connection) =
-            http1::handshake(TokioIo::new(io)).await.map_err(|error| self.unreachable(&error))?;
+        let handshake = http1::Builder::new()
+            .max_headers(MAX_HEADER_FIELDS)
+            .max_buf_size(MAX_HEADER_BYTES)
+            .handshake(TokioIo::new(io));
+        let (mut sender, connection) = handshake.await.map_err(|error| self.unreachable(&error))?;
         task::spawn(connection.with_upgrades());
 
         set_identity_headers(user, request.headers_mut());

@@ -2,72 +2,82 @@
 
 use super::Io;
 use super::service_resolver::{DialTarget, Route};
-use crate::stream::NodeClients;
-use futures::StreamExt as _;
+use crate::stream::{NodeAddress, NodeChannel, NodeClients};
+use futures::{Stream, StreamExt as _, future, stream};
 use raftsman_apimachinery::status::Status;
 use raftsman_proto::v1::ForwardInput;
-use raftsman_util::task;
+use raftsman_proto::v1::agent_client::AgentClient;
+use std::io;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::DuplexStream;
 use tokio::net::TcpStream;
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::io::{ReaderStream, StreamReader};
+use tokio_util::sync::DropGuard;
 
-const CHUNK_SIZE: usize = 32 * 1024;
-const QUEUE_CAPACITY: usize = 16;
+/// Bytes on their way to the node. Beyond that, HTTP/2 flow control holds the writer back.
+const BUFFER_SIZE: usize = 32 << 10;
 /// Connect timeout for endpoints outside the cluster.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Opens a connection to the target. Dropping it closes the connection.
+/// Opens a connection to the target. Dropping it closes the connection. If it breaks, a read fails.
 ///
 /// # Errors
 ///
 /// The node or the pod's port is unreachable.
 pub(crate) async fn dial(nodes: &NodeClients, target: &DialTarget) -> Result<Box<dyn Io>, Status> {
+    dial_through(target, |node| Ok((nodes.agent(node)?, None))).await
+}
+
+/// Like [`dial`], for input that the pod may leave unread. It shares no connection to the node, and dropping it discards
+/// what has not been sent.
+///
+/// # Errors
+///
+/// The node or the pod's port is unreachable.
+pub(crate) async fn dial_exclusive(nodes: &NodeClients, target: &DialTarget) -> Result<Box<dyn Io>, Status> {
+    dial_through(target, |node| {
+        let (channel, guard) = nodes.exclusive_channel(node)?;
+        Ok((AgentClient::new(channel), Some(guard)))
+    })
+    .await
+}
+
+async fn dial_through(
+    target: &DialTarget,
+    agent: impl FnOnce(&NodeAddress) -> io::Result<(AgentClient<NodeChannel>, Option<DropGuard>)>,
+) -> Result<Box<dyn Io>, Status> {
     let (pod, port, node) = match &target.route {
         Route::Pod { pod, port, node } => (pod, *port, node),
         Route::External(address) => {
             let connecting = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
-            let connected = connecting.unwrap_or_else(|_| Err(std::io::ErrorKind::TimedOut.into()));
+            let connected = connecting.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
             let unreachable = |error| Status::unavailable(format!("error trying to reach {address}: {error}"));
             return Ok(Box::new(connected.map_err(unreachable)?));
         }
     };
 
-    let mut agent = nodes.agent(node).map_err(|error| Status::internal(error.to_string()))?;
-    let (to_node, inputs) = mpsc::channel(QUEUE_CAPACITY);
+    let (mut agent, guard) = agent(node).map_err(|error| Status::internal(error.to_string()))?;
+
     let pod_ip_only = target.pod_ip_only;
     let first = ForwardInput { pod: Some(pod.clone()), port: port.into(), pod_ip_only, ..ForwardInput::default() };
-    // Cannot fail: the channel is still empty.
-    let _ = to_node.try_send(first);
+    let (writer, written) = tokio::io::duplex(BUFFER_SIZE);
 
-    let chunks = agent.port_forward(ReceiverStream::new(inputs)).await;
-    let mut chunks = chunks
-        .map_err(|status| {
-            Status::unavailable(format!("error trying to reach {}: {}", target.describe(), status.message()))
-        })?
-        .into_inner();
+    let response = agent.port_forward(messages(first, written)).await.map_err(|status| {
+        Status::unavailable(format!("error trying to reach {}: {}", target.describe(), status.message()))
+    })?;
 
-    let (client_end, relay_end) = tokio::io::duplex(2 * CHUNK_SIZE);
-    let (mut from_client, mut to_client) = tokio::io::split(relay_end);
-    task::spawn(async move {
-        let mut chunk = vec![0; CHUNK_SIZE];
-        while let Ok(length @ 1..) = from_client.read(&mut chunk).await {
-            let data = chunk.get(..length).unwrap_or_default().to_vec().into();
-            if to_node.send(ForwardInput { data, ..ForwardInput::default() }).await.is_err() {
-                return;
-            }
-        }
+    let from_pod = response.into_inner().map(move |chunk| {
+        let _held = &guard;
+        chunk.map(|chunk| chunk.data).map_err(|status| io::Error::other(status.message().to_owned()))
     });
 
-    task::spawn(async move {
-        while let Some(Ok(chunk)) = chunks.next().await {
-            if to_client.write_all(&chunk.data).await.is_err() {
-                return;
-            }
-        }
-        let _ = to_client.shutdown().await;
-    });
+    Ok(Box::new(tokio::io::join(StreamReader::new(from_pod), writer)))
+}
 
-    Ok(Box::new(client_end))
+/// `first`, and then everything that is read from `bytes`.
+fn messages(first: ForwardInput, bytes: DuplexStream) -> impl Stream<Item = ForwardInput> + Send + 'static {
+    // Reading from memory cannot fail.
+    let chunks = ReaderStream::with_capacity(bytes, BUFFER_SIZE).filter_map(|chunk| future::ready(chunk.ok()));
+
+    stream::iter([first]).chain(chunks.map(|data| ForwardInput { data, ..ForwardInput::default() }))
 }

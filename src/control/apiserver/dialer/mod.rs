@@ -10,7 +10,7 @@ mod service_resolver;
 mod tls;
 
 pub use client::HttpWebhookClient;
-pub(crate) use connection::dial;
+pub(crate) use connection::{dial, dial_exclusive};
 pub use error::RequestError;
 pub(crate) use fetch::{FetchError, get};
 pub use https::Destination;

@@ -5,6 +5,8 @@ use futures::{Stream, StreamExt as _};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::{Frame, Incoming, SizeHint};
 use raftsman_util::panic_guard::{self, Panicked};
+use std::error::Error as _;
+use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
@@ -31,12 +33,20 @@ pub(crate) fn streamed(stream: impl Stream<Item = Bytes> + Send + 'static) -> Bo
     Body::Streamed(Box::pin(stream.map(Ok)), None)
 }
 
-/// The body of a proxied response. If a chunked body aborts, it aborts for the client too. Any other body just ends:
-/// either its `Content-Length` tells the client, or it ends with the connection, which many servers close without TLS
-/// `close_notify`.
+/// The body of a proxied response. If it aborts, it aborts for the client too. The exception is an unexpected end of a body
+/// that is not chunked: either its `Content-Length` tells the client, or it ends with the connection, which many servers
+/// close without TLS `close_notify`.
 pub(crate) fn relayed(body: Incoming, is_chunked: bool) -> Body {
-    let data = body.into_data_stream().take_while(move |chunk| std::future::ready(is_chunked || chunk.is_ok()));
+    let chunks = body.into_data_stream();
+    let data = chunks.take_while(move |chunk| std::future::ready(is_chunked || !chunk.as_ref().is_err_and(is_eof)));
+
     Body::Streamed(Box::pin(data.map(|chunk| chunk.map_err(|_| BodyAborted))), None)
+}
+
+fn is_eof(error: &hyper::Error) -> bool {
+    let cause = error.source().and_then(|cause| cause.downcast_ref::<io::Error>());
+
+    cause.is_some_and(|cause| cause.kind() == io::ErrorKind::UnexpectedEof)
 }
 
 impl Body {

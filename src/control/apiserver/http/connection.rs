@@ -49,8 +49,14 @@ const NEXT_REQUEST_GRACE_PERIOD: Duration = Duration::from_secs(1);
 /// Maximum requests in flight per connection. Clients without a certificate get the same limit, so that their watches
 /// can share one connection. Each request holds memory until its response is consumed.
 const MAX_CONCURRENT_STREAMS: u32 = 1000;
-/// Maximum size of HTTP/2 request headers, in bytes: several times the longest token plus what proxies add.
-const MAX_HEADER_LIST_SIZE: u32 = 64 * 1024;
+/// Maximum size of a request's headers, in both protocols. Each of a connection's requests can hold as much, before its
+/// client is authenticated.
+pub(crate) const MAX_HEADER_BYTES: usize = 512 << 10;
+/// hyper allocates this many entries to parse an HTTP/1 head. Its default of 100 is too low to impersonate many groups.
+pub(crate) const MAX_HEADER_FIELDS: usize = 1000;
+/// Unread bytes of one request body, as upstream. The connection's window has room for all its streams, so that a request
+/// that is queued, or proxied to a slow pod, holds up no other.
+const STREAM_WINDOW_BYTES: u32 = 256 << 10;
 /// Maximum response bytes that an HTTP/2 connection encrypts and writes in one poll. Other tasks on its thread wait
 /// meanwhile.
 const MAX_SEND_BUFFER_SIZE: usize = 128 * 1024;
@@ -201,12 +207,19 @@ impl Connection {
 
 fn http_builder() -> auto::Builder<TokioExecutor> {
     let mut builder = auto::Builder::new(TokioExecutor::new());
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(Duration::from_secs(30));
+    builder
+        .http1()
+        .timer(TokioTimer::new())
+        .header_read_timeout(Duration::from_secs(30))
+        .max_buf_size(MAX_HEADER_BYTES)
+        .max_headers(MAX_HEADER_FIELDS);
     builder
         .http2()
         .timer(TokioTimer::new())
         .max_concurrent_streams(MAX_CONCURRENT_STREAMS)
-        .max_header_list_size(MAX_HEADER_LIST_SIZE)
+        .max_header_list_size(MAX_HEADER_BYTES as u32)
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(STREAM_WINDOW_BYTES * MAX_CONCURRENT_STREAMS)
         .max_send_buf_size(MAX_SEND_BUFFER_SIZE)
         .keep_alive_interval(Duration::from_secs(30))
         .keep_alive_timeout(Duration::from_secs(20));

@@ -17,7 +17,7 @@ use crate::bootstrap::check_system_namespaces;
 use crate::fairness::{FlowClass, FlowController, RequestDigest, RequestTarget, Seat, WorkEstimate};
 use crate::shares::{Permit, RequestKind};
 use crate::stream::NodeClients;
-use crate::write::{Api, is_printable};
+use crate::write::{Api, Warnings, is_printable};
 use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, ETAG, HeaderName, HeaderValue, IF_NONE_MATCH, USER_AGENT};
 use http::request::Parts;
@@ -82,6 +82,8 @@ pub(crate) struct RequestContext {
     pub headers: HeaderMap,
     pub params: Params,
     pub user: UserInfo,
+    /// From the admission of a stream or a proxied request. Writes collect their own.
+    pub warnings: Warnings,
 }
 
 impl RequestContext {

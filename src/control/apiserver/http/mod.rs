@@ -48,6 +48,7 @@ mod writes;
 
 pub(crate) use body::{Body, BodyAborted, buffered, relayed};
 pub use connected::{ClientGuard, ConnectedClients};
+pub(crate) use connection::{MAX_HEADER_BYTES, MAX_HEADER_FIELDS};
 pub use discovery::local_group_versions;
 pub(crate) use handler::{Handler, RequestContext};
 pub(crate) use logs::searched_resource;

@@ -14,7 +14,7 @@ use crate::dialer::TargetRef;
 use crate::fairness::{RequestDigest, RequestTarget, Seat, WorkEstimate};
 use crate::shares::{self, RequestKind};
 use crate::stream::{Proxied, proxy};
-use crate::write::{Target, WriteOptions, store_error};
+use crate::write::{Target, Warnings, WriteOptions, store_error};
 use crate::{stream, usage};
 use bytes::Bytes;
 use http::{Method, Request};
@@ -203,6 +203,11 @@ fn status_response(status: Status) -> HttpResponse {
     response::error_response(&status)
 }
 
+/// Adds the warnings of admission to a response, or to the error that they may explain.
+fn with_warnings(result: Result<HttpResponse, Status>, ctx: &RequestContext) -> Result<HttpResponse, Status> {
+    Ok(response::with_warnings(result.unwrap_or_else(status_response), ctx.warnings.take()))
+}
+
 /// Returns the namespace of a request. A Namespace object counts as inside itself, so access to everything in a
 /// namespace includes the Namespace.
 fn namespace(path: &ResourcePath) -> &str {
@@ -301,7 +306,8 @@ where
     let (mut parts, body) = request.into_parts();
     let upgrade = parts.extensions.remove::<hyper::upgrade::OnUpgrade>();
     let uri = parts.uri;
-    let ctx = RequestContext { method: parts.method, headers: parts.headers, params, user };
+    let ctx =
+        RequestContext { method: parts.method, headers: parts.headers, params, user, warnings: Warnings::default() };
 
     if path.group.is_empty() && path.plural == components::PLURAL {
         return match verb {
@@ -326,14 +332,21 @@ where
 
     if path.subresource == "proxy" && path.group.is_empty() && path.version == "v1" && path.plural == "nodes" {
         let reference = TargetRef { plural: "nodes", namespace: "", name: &path.name };
-        return stream::node_proxy(handler, &Proxied { reference, rest: &path.rest }, &ctx, &uri).await;
+        return with_warnings(
+            stream::node_proxy(handler, &Proxied { reference, rest: &path.rest }, &ctx, &uri).await,
+            &ctx,
+        );
     }
 
     if path.subresource == "proxy" && path.group.is_empty() && path.version == "v1" && !path.namespace.is_empty() {
         let served = matches!(path.plural.as_str(), "pods" | "services");
         let reference = TargetRef { plural: &path.plural, namespace: &path.namespace, name: &path.name };
         let proxied = Proxied { reference, rest: &path.rest };
-        return if served { proxy(handler, &proxied, &ctx, &uri, body, upgrade).await } else { Err(not_found()) };
+        return if served {
+            with_warnings(proxy(handler, &proxied, &ctx, &uri, body, upgrade).await, &ctx)
+        } else {
+            Err(not_found())
+        };
     }
 
     if verb == Verb::Create && path.group.is_empty() && path.plural == "pods" && path.subresource == "fault" {
@@ -356,7 +369,7 @@ where
         Verb::Get if target.subresource == Some(Subresource::Log) => {
             stream::logs(handler, &target, &ctx, upgrade).await
         }
-        Verb::Connect => stream::connect(handler, &target, &ctx, upgrade).await,
+        Verb::Connect => with_warnings(stream::connect(handler, &target, &ctx, upgrade).await, &ctx),
         Verb::Get => verbs::get(handler, &target, &ctx).await,
         Verb::List => {
             let mut response = verbs::list(handler, &target, &ctx).await?;

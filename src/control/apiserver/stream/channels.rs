@@ -2,11 +2,11 @@
 //!
 //! Mirrors Kubernetes' `staging/src/k8s.io/streaming/pkg/httpstream/wsstream/conn.go`.
 
+use super::InputError;
 use super::websocket::DataEncoding;
 use bytes::{Bytes, BytesMut};
+use raftsman_proto::v1::Size;
 use raftsman_proto::v1::stream_input::Input;
-use raftsman_proto::v1::stream_output::Output;
-use raftsman_proto::v1::{Size, StreamInput, StreamOutput};
 use serde_json::{Value, json};
 use tokio_tungstenite::tungstenite::Message;
 
@@ -84,46 +84,34 @@ impl ChannelProtocol {
         }
     }
 
-    /// Splits a client's message into channel and data; `None` if it is malformed.
-    pub(super) fn split(self, message: &Bytes) -> Option<(u8, Bytes)> {
-        let channel = *message.first()?;
+    /// Splits a client's message into channel and data; `None` if it is empty.
+    pub(super) fn split(self, message: &Bytes) -> Result<Option<(u8, Bytes)>, InputError> {
+        let Some(&channel) = message.first() else { return Ok(None) };
         let data = message.slice(1..);
+
         match self.encoding {
-            DataEncoding::Plain => Some((channel, data)),
-            DataEncoding::Base64 => Some((channel.checked_sub(b'0')?, self.encoding.decode(&data)?)),
+            DataEncoding::Plain => Ok(Some((channel, data))),
+            DataEncoding::Base64 => match channel.checked_sub(b'0').zip(self.encoding.decode(&data)) {
+                None => Err(InputError::Invalid("a message is not a channel's digit followed by base64".to_owned())),
+                decoded => Ok(decoded),
+            },
         }
     }
 
     /// Translates a client's message into input for the node; `None` if it carries nothing.
-    pub(super) fn input(self, message: &Bytes) -> Option<StreamInput> {
-        let (channel, data) = self.split(message)?;
-        let input = match channel {
-            STDIN if !data.is_empty() => Input::Stdin(data),
-            CLOSE if self.supports_close && data.first() == Some(&STDIN) => Input::StdinClosed(true),
-            RESIZE => Input::Resize(parse_resize(&data)?),
-            _ => return None,
-        };
-        Some(StreamInput { input: Some(input) })
+    pub(super) fn input(self, message: &Bytes) -> Result<Option<Input>, InputError> {
+        let Some((channel, data)) = self.split(message)? else { return Ok(None) };
+
+        Ok(match channel {
+            STDIN if !data.is_empty() => Some(Input::Stdin(data)),
+            CLOSE if self.supports_close && data.first() == Some(&STDIN) => Some(Input::StdinClosed(true)),
+            RESIZE => parse_resize(&data).map(Input::Resize),
+            _ => None,
+        })
     }
 
-    /// Translates a node's message into a message for the client, if any.
-    pub(super) fn output(self, message: StreamOutput) -> Option<Message> {
-        match message.output? {
-            Output::Stdout(data) => Some(self.message(STDOUT, &data)),
-            Output::Stderr(data) => Some(self.message(STDERR, &data)),
-            Output::ExitCode(code) => self.exit_message(code),
-        }
-    }
-
-    pub(super) fn exit_message(self, code: i32) -> Option<Message> {
-        self.status_message(&exit_status(code))
-    }
-
-    pub(super) fn error_message(self, message: &str) -> Option<Message> {
-        self.status_message(&error_status(message))
-    }
-
-    fn status_message(self, status: &Value) -> Option<Message> {
+    /// The last message of a session, if this subprotocol has one for `status`.
+    pub(super) fn status_message(self, status: &Value) -> Option<Message> {
         if self.sends_status {
             return Some(self.message(STATUS, status.to_string().as_bytes()));
         }
@@ -137,7 +125,7 @@ mod tests {
     use super::*;
 
     fn input(protocol: &str, message: &'static [u8]) -> Option<Input> {
-        ChannelProtocol::from_subprotocol(protocol).input(&Bytes::from_static(message)).and_then(|input| input.input)
+        ChannelProtocol::from_subprotocol(protocol).input(&Bytes::from_static(message)).unwrap()
     }
 
     #[test]
@@ -151,14 +139,13 @@ mod tests {
         }
         assert_eq!(input("v4.channel.k8s.io", b"\xff\0"), None);
         assert_eq!(input("base64.channel.k8s.io", b"0bHM="), Some(Input::Stdin(Bytes::from_static(b"ls"))));
-        assert_eq!(input("base64.channel.k8s.io", b"0?"), None);
+        assert!(ChannelProtocol::from_subprotocol("base64.channel.k8s.io").input(&Bytes::from_static(b"0?")).is_err());
     }
 
     #[test]
     fn each_subprotocol_reports_the_exit_code() {
-        let ended = |protocol: &str, code| {
-            ChannelProtocol::from_subprotocol(protocol).output(StreamOutput { output: Some(Output::ExitCode(code)) })
-        };
+        let ended =
+            |protocol: &str, code| ChannelProtocol::from_subprotocol(protocol).status_message(&exit_status(code));
 
         let message = ended("v4.channel.k8s.io", 3).unwrap().into_data();
         let status: Value = serde_json::from_slice(&message[1..]).unwrap();

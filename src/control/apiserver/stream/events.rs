@@ -30,6 +30,6 @@ impl EventSocket {
         let message = move |event: Bytes| {
             if binary { Message::Binary(event) } else { Message::text(String::from_utf8_lossy(&event).into_owned()) }
         };
-        self.0.accept(move |socket| websocket::send_all(socket, events.map(message)))
+        self.0.accept(move |socket| websocket::send_all(socket, events.map(message).map(Ok)))
     }
 }

@@ -1,16 +1,18 @@
 //! `pods/exec` and `pods/attach` over SPDY, with one stream each for stdin, stdout, stderr, errors and resizing.
 
-use super::channels::{error_status, exit_status, parse_resize};
-use super::detach::{detach, discard};
-use super::spdy::{SpdyStream, StreamWriter};
+use super::InputError;
+use super::channels::parse_resize;
+use super::session::{ClientOutput, OutputStream, Session};
+use super::spdy::{SpdyConnection, SpdyStream, StreamWriter};
+use bytes::Bytes;
+use futures::{Stream, StreamExt as _, stream};
+use raftsman_proto::v1::StreamStart;
 use raftsman_proto::v1::stream_input::Input;
-use raftsman_proto::v1::stream_output::Output as NodeOutput;
-use raftsman_proto::v1::{StreamInput, StreamOutput, StreamStart};
-use raftsman_util::task;
 use serde_json::Value;
 use std::collections::HashMap;
+use std::future::ready;
 use std::time::Duration;
-use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 
 /// Supported protocol versions.
@@ -20,133 +22,104 @@ pub(super) const PROTOCOLS: &[&str] =
 const STREAM_CREATION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// An exec or attach session over SPDY.
-pub(super) struct SpdySession {
+pub(super) struct SpdyExec {
     protocol: &'static str,
-    attached: bool,
     /// How many streams the client opens.
     streams: usize,
 }
 
-impl SpdySession {
-    pub fn new(protocol: &'static str, start: &StreamStart, attached: bool) -> Self {
+/// The client-bound halves of a session's streams.
+struct Writers {
+    error: StreamWriter,
+    stdout: Option<StreamWriter>,
+    stderr: Option<StreamWriter>,
+}
+
+impl SpdyExec {
+    pub fn new(protocol: &'static str, start: &StreamStart) -> Self {
         let resizes = start.tty && matches!(protocol, "v4.channel.k8s.io" | "v3.channel.k8s.io");
         let expected = [true, start.stdin, start.stdout, start.stderr, resizes];
-        Self { protocol, attached, streams: expected.into_iter().filter(|enabled| *enabled).count() }
+
+        Self { protocol, streams: expected.into_iter().filter(|enabled| *enabled).count() }
     }
 
     /// Relays bytes both ways until the command exits, either side disconnects, or the server shuts down.
-    pub async fn serve(
-        self,
-        mut opened: mpsc::Receiver<SpdyStream>,
-        to_node: mpsc::Sender<StreamInput>,
-        mut outputs: tonic::Streaming<StreamOutput>,
-        shutdown: CancellationToken,
-    ) {
-        let mut streams: HashMap<String, SpdyStream> = HashMap::new();
-        let opening = async {
-            while streams.len() < self.streams {
-                let Some(stream) = opened.recv().await else { return false };
-                streams.insert(stream.header("streamtype").to_owned(), stream);
-            }
-            true
+    pub async fn serve(self, mut connection: SpdyConnection, session: Session, shutdown: CancellationToken) {
+        let opening = tokio::time::timeout(STREAM_CREATION_TIMEOUT, self.accept_streams(&mut connection));
+        let Ok(Some(mut streams)) = opening.await else { return };
+
+        let mut writer = |name: &str| streams.remove(name).map(|stream| stream.output);
+        let Some(error) = writer("error") else { return };
+        let mut writers = Writers { error, stdout: writer("stdout"), stderr: writer("stderr") };
+
+        let inputs = inputs(streams.remove("stdin"), streams.remove("resize"), &mut connection);
+        let Some(status) = session.relay(inputs, &mut writers, &shutdown).await else { return };
+
+        let report = match self.protocol {
+            "v4.channel.k8s.io" => status.to_string(),
+            _ => status.get("message").and_then(Value::as_str).unwrap_or_default().to_owned(),
         };
-        if !tokio::time::timeout(STREAM_CREATION_TIMEOUT, opening).await.unwrap_or(false) {
-            return;
+        if !report.is_empty() {
+            writers.error.send(report.as_bytes()).await;
         }
 
-        let stdin_task = streams.remove("stdin").map(|stdin| task::spawn(forward_stdin(stdin, to_node.clone())));
-        if let Some(sizes) = streams.remove("resize") {
-            task::spawn(forward_resizes(sizes, to_node.clone()));
-        }
-
-        let writers = ["error", "stdout", "stderr"].map(|name| streams.get(name).map(|stream| stream.output.clone()));
-        let finished = tokio::select! {
-            finished = self.forward_output(&writers, &mut outputs) => finished,
-            // The channel closes when the client disconnects.
-            _ = opened.recv() => false,
-            () = shutdown.cancelled() => true,
-        };
-        if finished {
-            return;
-        }
-
-        let deliver = async {
-            if let Some(stdin_task) = stdin_task {
-                let _ = stdin_task.await;
-            }
-            detach(&to_node).await;
-            std::future::pending::<()>().await;
-        };
-
-        tokio::select! {
-            () = deliver => {}
-            () = discard(&mut outputs) => {}
-            () = shutdown.cancelled() => {}
-        }
-    }
-
-    /// Returns `false` if the client disconnects before the command has ended.
-    async fn forward_output(
-        &self,
-        writers: &[Option<StreamWriter>; 3],
-        outputs: &mut tonic::Streaming<StreamOutput>,
-    ) -> bool {
-        let [error, stdout, stderr] = writers;
-
-        let status = loop {
-            let (to, data) = match outputs.message().await {
-                Ok(Some(StreamOutput { output: Some(output) })) => match output {
-                    NodeOutput::Stdout(data) => (stdout, data),
-                    NodeOutput::Stderr(data) => (stderr, data),
-                    NodeOutput::ExitCode(code) => break exit_status(code),
-                },
-                Ok(Some(_)) => continue,
-                Ok(None) if self.attached => break exit_status(0),
-                Ok(None) => break error_status("the node ended the stream without an exit code"),
-                Err(status) => break error_status(status.message()),
-            };
-
-            if let Some(to) = to
-                && !to.send(&data).await
-            {
-                return false;
-            }
-        };
-
-        if let Some(error) = error {
-            let message = status.get("message").and_then(Value::as_str);
-            let output = match (self.protocol, message) {
-                ("v4.channel.k8s.io", _) => status.to_string(),
-                (_, message) => message.unwrap_or_default().to_owned(),
-            };
-            if !output.is_empty() {
-                error.send(output.as_bytes()).await;
-            }
-        }
-
-        for writer in [stdout, stderr, error].into_iter().flatten() {
+        for writer in [writers.stdout, writers.stderr, Some(writers.error)].into_iter().flatten() {
             writer.close().await;
         }
+    }
 
-        true
+    /// The client's streams by type; `None` if it disconnects first.
+    async fn accept_streams(&self, connection: &mut SpdyConnection) -> Option<HashMap<String, SpdyStream>> {
+        let mut streams = HashMap::new();
+        while streams.len() < self.streams {
+            let stream = connection.accept().await?;
+            streams.insert(stream.header("streamtype").to_owned(), stream);
+        }
+
+        Some(streams)
     }
 }
 
-async fn forward_stdin(mut stdin: SpdyStream, to_node: mpsc::Sender<StreamInput>) {
-    while let Some(data) = stdin.input.recv().await {
-        if to_node.send(StreamInput { input: Some(Input::Stdin(data)) }).await.is_err() {
-            return;
-        }
-    }
-    let _ = to_node.send(StreamInput { input: Some(Input::StdinClosed(true)) }).await;
+/// The client's input, until the connection ends.
+fn inputs(
+    stdin: Option<SpdyStream>,
+    resizes: Option<SpdyStream>,
+    connection: &mut SpdyConnection,
+) -> impl Stream<Item = Result<Input, InputError>> + Send {
+    // A failure of the connection ends stdin too. The command must not take that for the end of its input, and succeed.
+    let failure = connection.failure();
+    let stdin_end = stdin.is_some().then_some(async move { failure.check().map(|()| Input::StdinClosed(true)) });
+    let stdin = data(stdin).map(|data| Ok(Input::Stdin(data))).chain(stream::iter(stdin_end).then(|end| end));
+
+    let resizes = data(resizes).filter_map(|data| ready(parse_resize(&data).map(|size| Ok(Input::Resize(size)))));
+
+    let connection_end = async move {
+        while connection.accept().await.is_some() {}
+        connection.failure().check().err().map(Err)
+    };
+
+    stream::select(stdin, resizes).chain(stream::once(connection_end).filter_map(ready)).boxed()
 }
 
-async fn forward_resizes(mut sizes: SpdyStream, to_node: mpsc::Sender<StreamInput>) {
-    while let Some(data) = sizes.input.recv().await {
-        if let Some(size) = parse_resize(&data)
-            && to_node.send(StreamInput { input: Some(Input::Resize(size)) }).await.is_err()
-        {
-            return;
+fn data(stream: Option<SpdyStream>) -> impl Stream<Item = Bytes> + Send {
+    stream::iter(stream.map(|stream| ReceiverStream::new(stream.input))).flatten()
+}
+
+impl ClientOutput for Writers {
+    async fn send(&mut self, stream: OutputStream, data: &[u8]) -> bool {
+        let writer = match stream {
+            OutputStream::Stdout => &self.stdout,
+            OutputStream::Stderr => &self.stderr,
+        };
+
+        match writer {
+            Some(writer) => writer.send(data).await,
+            None => true,
         }
+    }
+
+    /// The connection sends the heartbeats.
+    async fn keep_alive(&mut self) {
+        self.error.closed().await;
     }
 }

@@ -62,5 +62,6 @@ async fn locate(handler: &Handler, target: &Target) -> Result<ContainerLocation,
         address: location::address(&view, node, handler.api.config().node_port)?,
         container: String::new(),
         waiting_reason: String::new(),
+        last_state_is_newest: false,
     })
 }

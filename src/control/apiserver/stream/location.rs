@@ -24,6 +24,8 @@ pub(super) struct ContainerLocation {
     pub address: NodeAddress,
     /// Why the container has not started (`state.waiting.reason`); empty if it is running or has run.
     pub waiting_reason: String,
+    /// Whether `lastState` describes the container's newest instance, as during a back-off, and not the one before it.
+    pub last_state_is_newest: bool,
 }
 
 impl ContainerLocation {
@@ -72,8 +74,12 @@ pub(super) async fn find(api: &Api, target: &Target, params: &Params) -> Result<
     let address = address(&view, &node, api.config().node_port)?;
     let reference =
         PodRef { namespace: target.namespace.clone(), name: target.name.clone(), uid: object.meta.uid.to_string() };
-    let waiting_reason = waiting_reason(&pod, &container).to_owned();
-    Ok(Some(ContainerLocation { pod: reference, waiting_reason, container, address }))
+
+    let status = container_status(&pod, &container);
+    let waiting_reason = status.map_or("", |status| status.text("state.waiting.reason")).to_owned();
+    let last_state_is_newest = status.is_some_and(last_state_is_newest);
+
+    Ok(Some(ContainerLocation { pod: reference, waiting_reason, last_state_is_newest, container, address }))
 }
 
 /// A pod, and the linearizable view that it was read from.
@@ -98,13 +104,19 @@ pub(super) async fn get_pod(api: &Api, target: &Target) -> Result<StoredPod, Sta
     Ok(StoredPod { view, object, pod })
 }
 
-/// Returns why a container is waiting; empty if it is not.
-fn waiting_reason<'a>(pod: &'a Value, container: &str) -> &'a str {
+fn container_status<'a>(pod: &'a Value, container: &str) -> Option<&'a Value> {
     ["status.containerStatuses", "status.initContainerStatuses", "status.ephemeralContainerStatuses"]
         .into_iter()
         .flat_map(|list| pod.list(list))
         .find(|status| status.text("name") == container)
-        .map_or("", |status| status.text("state.waiting.reason"))
+}
+
+fn last_state_is_newest(status: &Value) -> bool {
+    // With these reasons, a newer instance may be running its `postStart` hook, which the status does not show.
+    let waits_to_restart = !matches!(status.text("state.waiting.reason"), "" | "ContainerCreating" | "PodInitializing");
+    let last = status.text("lastState.terminated.containerID");
+
+    waits_to_restart && !last.is_empty() && last == status.text("containerID")
 }
 
 /// Returns the requested container, or the pod's only one.
@@ -175,12 +187,27 @@ mod tests {
             pod,
             container,
             waiting_reason,
+            last_state_is_newest: false,
             address: NodeAddress::new("n2", ([192, 0, 2, 150], 6445).into()),
         };
         let mut status = tonic::Status::unknown("transport error");
         status.set_source(Arc::new(rustls::Error::from(rustls::CertificateError::NotValidForName)));
         let message = place.node_error(&status).message;
         assert!(message.contains("n2 (192.0.2.150:6445)") && message.contains("NotValidForName"), "{message}");
+    }
+
+    #[test]
+    fn last_state_is_the_newest_instance_only_during_a_back_off() {
+        for (state, id, expected) in [
+            (json!({ "waiting": { "reason": "CrashLoopBackOff" } }), "crashed", true),
+            (json!({ "waiting": { "reason": "ImagePullBackOff" } }), "crashed", true),
+            (json!({ "waiting": { "reason": "ContainerCreating" } }), "crashed", false),
+            (json!({ "running": {} }), "next", false),
+            (json!({ "terminated": {} }), "next", false),
+        ] {
+            let status = json!({ "containerID": id, "state": state, "lastState": { "terminated": { "containerID": "crashed" } } });
+            assert_eq!(last_state_is_newest(&status), expected, "{status}");
+        }
     }
 
     #[test]

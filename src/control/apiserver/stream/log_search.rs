@@ -9,7 +9,7 @@ use tonic::Status;
 const WINDOW_BYTES: u32 = 256 << 10;
 
 impl NodeClients {
-    /// The client has a connection of its own: on the pooled one, a few searches that nobody reads would block `exec`.
+    /// The client has a connection of its own, because the window is a setting of the connection.
     /// `port` is the default for nodes that advertise none.
     ///
     /// # Errors

@@ -7,15 +7,15 @@ use super::websocket::{self, DataEncoding, Socket};
 use crate::http::{Body, BodyAborted, Handler, HttpResponse, Params, RequestContext, response};
 use crate::write::Target;
 use bytes::Bytes;
-use futures::{Stream, StreamExt as _};
+use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use http::header::{CONTENT_TYPE, HeaderValue};
 use hyper::upgrade::OnUpgrade;
 use raftsman_apimachinery::status::{Cause, Status};
 use raftsman_apimachinery::time;
-use raftsman_proto::v1::{LogsRequest, PodRef};
-use std::future::ready;
+use raftsman_proto::v1::{Chunk, LogsRequest, PodRef};
 use std::sync::Arc;
 use tokio_tungstenite::tungstenite::Message;
+use tokio_util::sync::CancellationToken;
 
 /// Streams a container's log as the response body or over a WebSocket.
 ///
@@ -33,42 +33,53 @@ pub(crate) async fn logs(
         return Ok(response::bytes(200, "text/plain", Bytes::new()));
     };
 
-    let request = parse_options(&ctx.params, location.pod.clone(), location.container.clone())?;
+    let mut request = parse_options(&ctx.params, location.pod.clone(), location.container.clone())?;
     let handshake = websocket::is_websocket_upgrade(&ctx.headers)
         .then(|| websocket::handshake(&ctx.headers, upgrade, websocket::SEND_ONLY_PROTOCOLS))
         .transpose()?;
 
-    let mut agent = handler.nodes.agent(&location.address).map_err(|error| Status::internal(error.to_string()))?;
     let previous = request.previous;
-    let follow = request.follow;
+    if previous && location.last_state_is_newest {
+        request.previous = false;
+        request.follow = false;
+    }
+
+    let mut agent = handler.nodes.agent(&location.address).map_err(|error| Status::internal(error.to_string()))?;
     let chunks = agent.logs(request).await.map_err(|status| log_error(&location, previous, &status))?.into_inner();
 
-    let shutdown = handler.shutdown.clone();
-    let after_log = handler.shutdown.clone();
-    // The status line has been sent: only an aborted response tells the client that the log is incomplete.
-    let bytes = chunks.map(|chunk| chunk.map(|chunk| chunk.data).map_err(|_| BodyAborted));
-    let truncated = futures::stream::once(async move { !follow && after_log.is_cancelled() })
-        .filter_map(|truncated| ready(truncated.then_some(Err::<Bytes, _>(BodyAborted))));
-    let bytes = bytes.take_until(async move { shutdown.cancelled().await }).chain(truncated);
+    let bytes = until_shutdown(chunks, handler.shutdown.clone());
 
     if let Some(handshake) = handshake {
         let encoding = DataEncoding::from_subprotocol(handshake.protocol);
-        let bytes = bytes.take_while(|chunk| ready(chunk.is_ok())).map(Result::unwrap_or_default);
         return Ok(handshake.accept(move |socket| relay(socket, encoding, bytes)));
     }
 
-    let mut response = HttpResponse::new(Body::Streamed(Box::pin(bytes), None));
+    // The status line has been sent: only an aborted response tells the client that the log is incomplete.
+    let mut response = HttpResponse::new(Body::Streamed(Box::pin(bytes.map_err(|_| BodyAborted)), None));
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
     Ok(response)
 }
 
+/// The log, or as much of it as the node has sent and then the reason why the rest is missing.
+fn until_shutdown(
+    chunks: tonic::Streaming<Chunk>,
+    shutdown: CancellationToken,
+) -> impl Stream<Item = Result<Bytes, String>> + Send {
+    futures::stream::try_unfold((chunks, shutdown), |(mut chunks, shutdown)| async move {
+        let chunk = shutdown.run_until_cancelled(chunks.message()).await.ok_or("the master is shutting down")?;
+        let chunk = chunk.map_err(|status| status.message().to_owned())?;
+
+        Ok(chunk.map(|chunk| (chunk.data, (chunks, shutdown))))
+    })
+}
+
 /// Sends an empty message and then the log, until it ends or the client disconnects.
-async fn relay(socket: Socket, encoding: DataEncoding, log: impl Stream<Item = Bytes> + Send) {
+async fn relay(socket: Socket, encoding: DataEncoding, log: impl Stream<Item = Result<Bytes, String>> + Send) {
     let message = |data: Bytes| match encoding {
         DataEncoding::Plain => Message::Binary(data),
         DataEncoding::Base64 => Message::Text(encoding.encode(&data).into()),
     };
-    websocket::send_all(socket, futures::stream::once(async { Bytes::new() }).chain(log).map(message)).await;
+    websocket::send_all(socket, futures::stream::once(async { Ok(Bytes::new()) }).chain(log).map_ok(message)).await;
 }
 
 /// Converts a node's error to upstream's wording.
@@ -142,7 +153,13 @@ mod tests {
         let waiting = |reason: &str| {
             let pod = PodRef { name: "p".to_owned(), ..PodRef::default() };
             let address = crate::NodeAddress::new("n", ([127, 0, 0, 1], 1).into());
-            let location = ContainerLocation { pod, container: "c".into(), address, waiting_reason: reason.to_owned() };
+            let location = ContainerLocation {
+                pod,
+                container: "c".into(),
+                address,
+                waiting_reason: reason.to_owned(),
+                last_state_is_newest: false,
+            };
             log_error(&location, false, &tonic::Status::not_found("x"))
         };
         let error = waiting("ImagePullBackOff");

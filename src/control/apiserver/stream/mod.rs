@@ -2,7 +2,6 @@
 //! agent (gRPC, mutual TLS).
 
 mod channels;
-mod detach;
 mod events;
 mod exec;
 mod exec_spdy;
@@ -17,6 +16,7 @@ mod nodes;
 mod portforward;
 mod portforward_websocket;
 mod proxy;
+mod session;
 pub(crate) mod spdy;
 mod tunnel;
 mod websocket;
@@ -31,3 +31,26 @@ pub use node_connector::{NodeAddress, NodeTunnels};
 pub use nodes::{NodeClients, NodeTls};
 pub(crate) use proxy::{Proxied, node_proxy, proxy};
 pub(crate) use websocket::is_websocket_upgrade;
+
+use std::time::Duration;
+
+/// The largest piece in which a client's data is passed on.
+const CHUNK_SIZE: usize = 32 << 10;
+
+/// While a client's input is held back, nothing is read from its connection, so only a write can show that it has
+/// disconnected. Heartbeats also keep middleboxes from dropping an idle session.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
+
+/// How long a pod may leave the remaining input of a client unread after that client has disconnected.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A client that is still connected has sent something that cannot be passed on.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+enum InputError {
+    #[error("a WebSocket message exceeds the limit of {limit} bytes; send smaller messages")]
+    TooLarge { limit: usize },
+    #[error("the tenant has too much unread data on this master; end some requests")]
+    ShareExhausted,
+    #[error("invalid input from the client: {0}")]
+    Invalid(String),
+}

@@ -18,6 +18,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
+use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::transport::{Channel, Endpoint};
@@ -31,6 +32,11 @@ const PROBE_PATH: &str = "/raftsman.v1.Agent/Probe";
 /// A tunnel takes new requests for this long, and closes when the last one ends. An idle node therefore has no tunnel,
 /// and the direct path is tried again.
 const TUNNEL_LIFETIME: Duration = Duration::from_secs(60);
+/// What a stream buffers while it is not read.
+const STREAM_WINDOW_BYTES: u32 = 1 << 20;
+/// The maximum of HTTP/2. Unread data also counts against this window, so with a smaller one a few stalled streams would
+/// stop all others.
+const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
 
 /// Clones share one connection.
 #[derive(Clone)]
@@ -48,8 +54,12 @@ impl NodeChannel {
     pub(super) fn new(connector: NodeConnector) -> io::Result<Self> {
         // The connector does the TLS handshake, which the scheme `https` would repeat.
         let endpoint = Endpoint::from_shared(format!("http://{}", connector.node())).map_err(io::Error::other)?;
-        let endpoint =
-            endpoint.http2_keep_alive_interval(Duration::from_secs(10)).keep_alive_timeout(Duration::from_secs(5));
+        let endpoint = endpoint
+            .http2_keep_alive_interval(Duration::from_secs(10))
+            .keep_alive_timeout(Duration::from_secs(5))
+            .initial_stream_window_size(STREAM_WINDOW_BYTES)
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
+
         Ok(Self(Arc::new(Shared { endpoint, connector: Arc::new(connector), checked: Mutex::new(None) })))
     }
 
@@ -57,6 +67,19 @@ impl NodeChannel {
     pub(super) fn separate(&self, window: u32) -> Self {
         let endpoint = self.0.endpoint.clone().initial_stream_window_size(window);
         Self(Arc::new(Shared { endpoint, connector: self.0.connector.clone(), checked: Mutex::new(None) }))
+    }
+
+    /// A channel to the same node with a connection of its own, which is closed when the guard is dropped.
+    ///
+    /// Streams that carry a client's input need one. hyper cannot cancel a request whose body is blocked by flow control,
+    /// so on a shared connection the stream would outlive its client. On a node of release 0.2.0, whose connection window
+    /// is no larger than a stream's, it would also block all other requests.
+    pub(super) fn exclusive(&self) -> (Self, DropGuard) {
+        let closed = CancellationToken::new();
+        let endpoint = self.0.endpoint.clone().executor(CancellableExecutor(closed.clone()));
+        let shared = Shared { endpoint, connector: self.0.connector.clone(), checked: Mutex::new(None) };
+
+        (Self(Arc::new(shared)), closed.drop_guard())
     }
 
     pub(super) fn node(&self) -> &NodeAddress {
@@ -88,6 +111,15 @@ impl Shared {
 
         *checked = Some((Instant::now(), result.clone()));
         result
+    }
+}
+
+/// Runs the tasks of a connection, which own its socket, until the token is cancelled.
+struct CancellableExecutor(CancellationToken);
+
+impl hyper::rt::Executor<BoxFuture<'static, ()>> for CancellableExecutor {
+    fn execute(&self, future: BoxFuture<'static, ()>) {
+        task::spawn(self.0.clone().run_until_cancelled_owned(future));
     }
 }
 
@@ -168,7 +200,6 @@ mod tests {
     use std::error::Error as _;
     use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
     use tokio::net::{TcpListener, TcpSocket};
-    use tokio_util::sync::CancellationToken;
     use tonic::Code;
 
     /// Responds `NotFound` to everything. As after a power cut, a connection from an earlier boot breaks only when it is used.

@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use std::{fmt, io};
 use tokio::net::TcpStream;
+use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsConnector;
 use tower::BoxError;
@@ -25,6 +26,8 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 const CONNECT_HEAD_START: Duration = Duration::from_millis(250);
 /// Extends the head start once TCP has connected: this is most likely the node, and it is only busy.
 const HANDSHAKE_HEAD_START: Duration = Duration::from_secs(1);
+/// A node drops requests for tunnels beyond 32, from all masters together, so a burst of streams waits here.
+const MAX_PENDING_TUNNELS: usize = 8;
 
 /// Where a node's agent listens. Displays as the socket address.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -71,11 +74,18 @@ pub(super) struct NodeConnector {
     tls: Option<Arc<ClientConfig>>,
     tunnels: Option<Arc<dyn NodeTunnels>>,
     expects_tunnel: AtomicBool,
+    pending_tunnels: Semaphore,
 }
 
 impl NodeConnector {
     pub fn new(node: NodeAddress, tls: Option<Arc<ClientConfig>>, tunnels: Option<Arc<dyn NodeTunnels>>) -> Self {
-        Self { expects_tunnel: node.behind_nat.into(), node, tls, tunnels }
+        Self {
+            expects_tunnel: node.behind_nat.into(),
+            pending_tunnels: Semaphore::new(MAX_PENDING_TUNNELS),
+            node,
+            tls,
+            tunnels,
+        }
     }
 
     pub fn node(&self) -> &NodeAddress {
@@ -91,10 +101,12 @@ impl NodeConnector {
         let Some(tunnels) = &self.tunnels else { return Ok((direct.await?, Path::Direct)) };
 
         let mut tunneled = pin!(async {
-            self.handshake(
-                tunnels.open(&self.node.name, expects_tunnel && self.node.ready).await.map_err(io::Error::other)?,
-            )
-            .await
+            let pending = timeout(CONNECT_TIMEOUT, self.pending_tunnels.acquire()).await;
+            let pending = pending.map_err(|_| timed_out("waiting for other tunnels"))?;
+            let tunnel = tunnels.open(&self.node.name, expects_tunnel && self.node.ready).await;
+            drop(pending);
+
+            self.handshake(tunnel.map_err(io::Error::other)?).await
         });
         let delayed = async {
             if !expects_tunnel {

@@ -10,6 +10,7 @@ use rustls::ClientConfig;
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
+use tokio_util::sync::DropGuard;
 
 /// A client certificate and the CA that the client trusts, all PEM.
 #[derive(Clone)]
@@ -76,6 +77,15 @@ impl NodeClients {
     /// The certificates are unusable.
     pub(crate) fn agent(&self, node: &NodeAddress) -> io::Result<AgentClient<NodeChannel>> {
         self.channel(node).map(AgentClient::new)
+    }
+
+    /// Returns a channel for one stream, and the guard that closes its connection. See [`NodeChannel::exclusive`].
+    ///
+    /// # Errors
+    ///
+    /// The certificates are unusable.
+    pub(crate) fn exclusive_channel(&self, node: &NodeAddress) -> io::Result<(NodeChannel, DropGuard)> {
+        Ok(self.channel(node)?.exclusive())
     }
 
     pub(super) fn channel(&self, node: &NodeAddress) -> io::Result<NodeChannel> {

@@ -3,9 +3,10 @@
 use super::channels::ChannelProtocol;
 use super::location;
 use super::portforward_websocket;
-use super::spdy::{self, SpdyStream, StreamWriter};
+use super::spdy::{self, Failure, SpdyConnection, SpdyStream, StreamWriter};
 use super::tunnel::{upgrade_to_spdy, websocket_tunnel};
 use super::websocket::{handshake, is_websocket_upgrade};
+use super::{CHUNK_SIZE, DRAIN_TIMEOUT};
 use crate::dialer;
 use crate::http::{Handler, HttpResponse, RequestContext};
 use crate::shares::{self, Reservation};
@@ -16,15 +17,17 @@ use raftsman_apimachinery::status::Status;
 use raftsman_util::task;
 use serde_json::json;
 use std::collections::HashMap;
+use std::io;
 use std::sync::Arc;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::mpsc;
 
 /// The subprotocol over SPDY.
 const PROTOCOL: &str = "portforward.k8s.io";
 /// The subprotocol of SPDY tunneled through a WebSocket.
 const TUNNEL_PROTOCOL: &str = "SPDY/3.1+portforward.k8s.io";
-const CHUNK_SIZE: usize = 32 * 1024;
+/// Output that is discarded for a client that has left, in case the pod reads its input only after writing it.
+const MAX_DISCARDED_BYTES: u64 = 4 << 20;
 
 /// Handles a port-forward request.
 ///
@@ -47,7 +50,7 @@ pub(super) async fn forward(
 
     let caller = Caller::client(ctx.user.clone(), ctx.default_field_manager());
     let options = json!({ "kind": "PodPortForwardOptions", "apiVersion": "v1" });
-    handler.api.admit_connect(&caller, target, &options).await?;
+    handler.api.admit_connect(&caller, target, &options, &ctx.warnings).await?;
 
     let forwarder =
         Arc::new(Forwarder { handler: handler.clone(), namespace: target.namespace.clone(), pod: target.name.clone() });
@@ -78,11 +81,18 @@ const STREAM_BYTES: usize = 512 << 10;
 pub(super) trait ClientSink: Sync {
     /// Sends data. Returns `false` if the client has disconnected.
     fn send(&self, data: &[u8]) -> impl Future<Output = bool> + Send;
+
+    /// Waits until the client has disconnected.
+    fn closed(&self) -> impl Future<Output = ()> + Send;
 }
 
 impl ClientSink for StreamWriter {
     async fn send(&self, data: &[u8]) -> bool {
         StreamWriter::send(self, data).await
+    }
+
+    async fn closed(&self) {
+        StreamWriter::closed(self).await;
     }
 }
 
@@ -95,10 +105,11 @@ pub(super) struct Forwarder {
 
 impl Forwarder {
     /// Serves one client's streams: a data stream and an error stream per connection.
-    async fn serve(self: Arc<Self>, mut streams: mpsc::Receiver<SpdyStream>) {
+    async fn serve(self: Arc<Self>, mut client: SpdyConnection) {
         let mut errors: HashMap<String, (StreamWriter, Option<Reservation>)> = HashMap::new();
         let shutdown = self.handler.shutdown.clone();
-        while let Some(stream) = tokio::select! { stream = streams.recv() => stream, () = shutdown.cancelled() => None }
+        while let Some(stream) =
+            tokio::select! { stream = client.accept() => stream, () = shutdown.cancelled() => None }
         {
             let reservation = match shares::reserve(STREAM_BYTES) {
                 Ok(reservation) => reservation,
@@ -114,7 +125,7 @@ impl Forwarder {
                 "error" => drop(errors.insert(request, (stream.output, reservation))),
                 _ => {
                     let error = errors.remove(&request).map(|(output, _)| output);
-                    let connection = self.clone().connect(stream, error);
+                    let connection = self.clone().connect(stream, error, client.failure());
                     task::spawn(async move {
                         connection.await;
                         drop(reservation);
@@ -124,14 +135,22 @@ impl Forwarder {
         }
     }
 
-    async fn connect(self: Arc<Self>, mut stream: SpdyStream, error: Option<StreamWriter>) {
+    async fn connect(self: Arc<Self>, mut stream: SpdyStream, error: Option<StreamWriter>, failure: Failure) {
         let output = stream.output.clone();
         let port = stream.header("port").to_owned();
-        if let Err(status) = self.relay(&mut stream.input, &output, &port).await
-            && let Some(error) = &error
-        {
+
+        let result = tokio::select! {
+            result = self.relay(&mut stream.input, &output, &port) => result,
+            () = self.wait_for_shutdown() => Err(Status::unavailable("the master is shutting down")),
+        };
+        // A stream that has ended must not hold up the session's input.
+        drop(stream);
+
+        let result = result.and_then(|()| failure.check().map_err(|error| Status::bad_request(error.to_string())));
+        if let (Err(status), Some(error)) = (result, &error) {
             error.send(self.error_message(&port, &status).as_bytes()).await;
         }
+
         output.close().await;
         if let Some(error) = error {
             error.close().await;
@@ -147,11 +166,11 @@ impl Forwarder {
         format!("error forwarding port {port} to pod {}: {}", self.pod, status.message)
     }
 
-    /// Relays bytes both ways until both sides have closed.
+    /// Relays bytes both ways until the pod closes its side or the client disconnects.
     ///
     /// # Errors
     ///
-    /// The port is unreachable.
+    /// The port is unreachable, or the connection to it breaks.
     pub(super) async fn relay(
         &self,
         input: &mut mpsc::Receiver<Bytes>,
@@ -163,33 +182,48 @@ impl Forwarder {
         let reference = dialer::TargetRef { plural: "pods", namespace: &self.namespace, name: &pod_port };
         let target = dialer::DialTarget::resolve(&view, self.handler.api.config().node_port, &reference)?;
         let target = dialer::DialTarget { pod_ip_only: false, ..target };
-        let (mut from_pod, mut to_pod) = tokio::io::split(dialer::dial(&self.handler.nodes, &target).await?);
+        let connection = dialer::dial_exclusive(&self.handler.nodes, &target).await?;
+        let (from_pod, mut to_pod) = tokio::io::split(connection);
 
+        // If a write fails, the read side says why. Until then, the rest of the input is discarded.
         let sending = async {
             while let Some(data) = input.recv().await {
                 if to_pod.write_all(&data).await.is_err() {
-                    return;
+                    input.close();
                 }
             }
             let _ = to_pod.shutdown().await;
         };
 
-        let receiving = async {
-            let mut chunk = vec![0; CHUNK_SIZE];
-            while let Ok(length @ 1..) = from_pod.read(&mut chunk).await {
-                if !output.send(chunk.get(..length).unwrap_or_default()).await {
-                    return;
-                }
-            }
+        // Once the pod has closed its side, further client input is pointless.
+        let mut receiving = std::pin::pin!(receive(from_pod, output));
+        let received = tokio::select! {
+            received = &mut receiving => received,
+            () = sending => receiving.await,
         };
 
-        // Once the pod has closed its side, further client input is pointless.
-        tokio::pin!(receiving);
-        tokio::select! {
-            () = &mut receiving => {}
-            () = sending => receiving.await,
-        }
-
-        Ok(())
+        received.map_err(|error| Status::unavailable(error.to_string()))
     }
+}
+
+/// Copies the pod's output. If the client disconnects, gives the pod some time to read the remaining input.
+async fn receive(mut from_pod: impl AsyncRead + Unpin, output: &impl ClientSink) -> io::Result<()> {
+    let mut chunk = vec![0; CHUNK_SIZE];
+
+    loop {
+        let length = tokio::select! {
+            length = from_pod.read(&mut chunk) => length?,
+            () = output.closed() => break,
+        };
+        if length == 0 {
+            return Ok(());
+        }
+        if !output.send(chunk.get(..length).unwrap_or_default()).await {
+            break;
+        }
+    }
+
+    let mut rest = from_pod.take(MAX_DISCARDED_BYTES);
+    let _ = tokio::time::timeout(DRAIN_TIMEOUT, tokio::io::copy(&mut rest, &mut tokio::io::sink())).await;
+    Ok(())
 }

@@ -2,16 +2,17 @@
 //! request lists the ports, and each port gets a data channel and an error channel. The first message on each channel
 //! is the port number.
 
+use super::InputError;
 use super::channels::ChannelProtocol;
 use super::portforward::{ClientSink, Forwarder};
-use super::websocket::{Socket, close_frame, wait_for_close};
+use super::websocket::{self, Heartbeats, Socket, close_frame, error_frame};
 use crate::http::Params;
 use bytes::Bytes;
-use futures::{SinkExt as _, StreamExt as _};
+use futures::stream::{SplitSink, SplitStream};
+use futures::{SinkExt as _, StreamExt as _, TryStreamExt as _};
 use raftsman_apimachinery::status::Status;
 use raftsman_util::task::SpawnBoxed;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_tungstenite::tungstenite::Message;
@@ -22,8 +23,6 @@ pub(super) const PROTOCOLS: [&str; 3] = ["v4.channel.k8s.io", "v4.base64.channel
 const MAX_PORTS: usize = 128;
 /// Messages buffered for the slower side.
 const QUEUE_CAPACITY: usize = 64;
-/// How long the pod has to read the remaining input after the client has disconnected.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Parses the `ports` parameters, which may be repeated or comma-separated.
 ///
@@ -59,15 +58,18 @@ impl ClientSink for Channel {
     async fn send(&self, data: &[u8]) -> bool {
         self.messages.send(self.dialect.message(self.number, data)).await.is_ok()
     }
+
+    async fn closed(&self) {
+        self.messages.closed().await;
+    }
 }
 
 /// Serves a client until all connections to the pod have ended or the client disconnects. Input that it has already
 /// sent is still delivered.
 pub(super) async fn serve(forwarder: Arc<Forwarder>, socket: Socket, protocol: ChannelProtocol, ports: Vec<u16>) {
     let (mut to_client, mut from_client) = socket.split();
-    let (messages, mut outgoing) = mpsc::channel(QUEUE_CAPACITY);
+    let (messages, outgoing) = mpsc::channel(QUEUE_CAPACITY);
 
-    // Dropping the set aborts the connections when this function returns.
     let mut connections = JoinSet::new();
     let mut inputs = Vec::new();
     for (port, number) in ports.into_iter().zip((0..=u8::MAX).step_by(2)) {
@@ -78,61 +80,59 @@ pub(super) async fn serve(forwarder: Arc<Forwarder>, socket: Socket, protocol: C
     }
     drop(messages);
 
-    let reading = async {
-        while let Some(Ok(message)) = from_client.next().await {
-            let bytes = match message {
-                Message::Binary(bytes) => bytes,
-                Message::Text(text) => text.into(),
-                Message::Close(_) => break,
-                _ => continue,
-            };
+    let frame = tokio::select! {
+        read = forward_input(&mut from_client, protocol, inputs) => read.err().map(|error| error_frame(&error.to_string())),
+        () = forward_output(outgoing, &mut to_client) => Some(close_frame()),
+        () = forwarder.wait_for_shutdown() => Some(error_frame("the master is shutting down")),
+    };
 
-            if let Some((number, mut data)) = protocol.split(&bytes)
-                && number % 2 == 0
-                && let Some(input) = inputs.get(usize::from(number / 2))
-            {
-                if let Some(permit) = crate::shares::current() {
-                    let Some(reservation) = permit.reserve_when_free(data.len()).await else { break };
-                    data = reservation.attach(data);
-                }
-
-                // Input for a connection that has ended is discarded.
-                let _ = input.send(data).await;
-            }
+    let closing = async move {
+        if let Some(frame) = frame {
+            websocket::close(to_client, from_client, frame).await;
         }
     };
-
-    let writing = async {
-        while let Some(message) = outgoing.recv().await {
-            if to_client.send(message).await.is_err() {
-                // The socket may still hold input.
-                discard(&mut outgoing).await;
-                return false;
-            }
-        }
-        to_client.send(close_frame()).await.is_ok()
-    };
-
-    let close_sent = tokio::select! {
-        () = reading => false,
-        close_sent = writing => close_sent,
-        () = forwarder.wait_for_shutdown() => return,
-    };
-    if close_sent {
-        wait_for_close(&mut from_client).await;
-    }
-
-    drop((to_client, from_client, inputs));
-    tokio::select! {
-        () = discard(&mut outgoing) => {}
-        () = forwarder.wait_for_shutdown() => {}
-    }
+    tokio::join!(closing, async { while connections.join_next().await.is_some() {} });
 }
 
-/// Discards the pod's output until all connections have ended, or for [`DRAIN_TIMEOUT`].
-async fn discard(outgoing: &mut mpsc::Receiver<Message>) {
-    let rest = async { while outgoing.recv().await.is_some() {} };
-    let _ = tokio::time::timeout(DRAIN_TIMEOUT, rest).await;
+/// Passes messages to their ports until the client disconnects.
+async fn forward_input(
+    from_client: &mut SplitStream<Socket>,
+    protocol: ChannelProtocol,
+    inputs: Vec<mpsc::Sender<Bytes>>,
+) -> Result<(), InputError> {
+    let mut messages = std::pin::pin!(websocket::data_messages(from_client));
+
+    while let Some(message) = messages.try_next().await? {
+        let Some((number, mut data)) = protocol.split(&message)? else { continue };
+        let Some(input) = inputs.get(usize::from(number / 2)).filter(|_| number % 2 == 0) else { continue };
+
+        if let Some(permit) = crate::shares::current() {
+            data = permit.reserve_when_free(data.len()).await.ok_or(InputError::ShareExhausted)?.attach(data);
+        }
+
+        // Input for a connection that has ended is discarded.
+        let _ = input.send(data).await;
+    }
+
+    Ok(())
+}
+
+/// Returns when all connections have ended, but never if the client disconnects: its socket may still hold input.
+async fn forward_output(mut outgoing: mpsc::Receiver<Message>, to_client: &mut SplitSink<Socket, Message>) {
+    let mut heartbeats = Heartbeats::new();
+
+    loop {
+        let message = tokio::select! {
+            message = outgoing.recv() => message,
+            heartbeat = heartbeats.next() => Some(heartbeat),
+        };
+        let Some(message) = message else { return };
+
+        if to_client.send(message).await.is_err() {
+            drop(outgoing);
+            return std::future::pending().await;
+        }
+    }
 }
 
 async fn connect(
@@ -143,11 +143,16 @@ async fn connect(
     errors: Channel,
 ) {
     let number = port.to_le_bytes();
-    if data.send(&number).await && errors.send(&number).await {
-        let port = port.to_string();
-        if let Err(error) = forwarder.relay(&mut input, &data, &port).await {
-            errors.send(forwarder.error_message(&port, &error).as_bytes()).await;
-        }
+    // Ignore failure: a client that has already left may have sent input.
+    data.send(&number).await;
+    errors.send(&number).await;
+
+    let port = port.to_string();
+    let result = forwarder.relay(&mut input, &data, &port).await;
+    drop(input);
+
+    if let Err(error) = result {
+        errors.send(forwarder.error_message(&port, &error).as_bytes()).await;
     }
 }
 

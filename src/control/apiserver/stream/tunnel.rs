@@ -1,10 +1,11 @@
 //! Transports for SPDY: tunneled through a WebSocket's messages, or directly on an upgraded connection.
 
-use super::websocket::{Socket, close_frame, wait_for_close};
+use super::websocket::{self, Socket, close_frame, error_frame};
+use super::{CHUNK_SIZE, InputError};
 use crate::audit;
 use crate::http::{HttpResponse, buffered};
 use bytes::Bytes;
-use futures::{SinkExt as _, StreamExt as _};
+use futures::{SinkExt as _, StreamExt as _, TryStreamExt as _};
 use http::StatusCode;
 use http::header::{CONNECTION, HeaderMap, HeaderName, HeaderValue, UPGRADE};
 use hyper::upgrade::{OnUpgrade, Upgraded};
@@ -18,7 +19,6 @@ use tracing::Instrument as _;
 const SPDY: HeaderValue = HeaderValue::from_static("SPDY/3.1");
 /// Negotiates the subprotocol over SPDY, in both request and response.
 const PROTOCOL_VERSION_HEADER: HeaderName = HeaderName::from_static("x-stream-protocol-version");
-const CHUNK_SIZE: usize = 32 * 1024;
 
 /// Adapts a WebSocket's binary messages to a byte stream.
 pub(super) fn websocket_tunnel(socket: Socket) -> DuplexStream {
@@ -28,33 +28,33 @@ pub(super) fn websocket_tunnel(socket: Socket) -> DuplexStream {
 
     task::spawn(async move {
         let reading = async {
-            while let Some(Ok(message)) = from_client.next().await {
-                match message {
-                    Message::Binary(bytes) if incoming.write_all(&bytes).await.is_err() => break,
-                    Message::Close(_) => break,
-                    _ => {}
+            let mut messages = std::pin::pin!(websocket::data_messages(&mut from_client));
+            while let Some(bytes) = messages.try_next().await? {
+                if incoming.write_all(&bytes).await.is_err() {
+                    break;
                 }
             }
-            let _ = incoming.shutdown().await;
+            Ok::<_, InputError>(())
         };
 
         let writing = async {
             let mut chunk = vec![0; CHUNK_SIZE];
+            // Reading from memory cannot fail.
             while let Ok(length @ 1..) = outgoing.read(&mut chunk).await {
                 let bytes = Bytes::copy_from_slice(chunk.get(..length).unwrap_or_default());
-                if to_client.send(Message::Binary(bytes)).await.is_err() {
-                    return false;
-                }
+                to_client.send(Message::Binary(bytes)).await.ok()?;
             }
-            to_client.send(close_frame()).await.is_ok()
+            Some(close_frame())
         };
 
-        let close_sent = tokio::select! {
-            () = reading => false,
-            close_sent = writing => close_sent,
+        let frame = tokio::select! {
+            read = reading => read.err().map(|error| error_frame(&error.to_string())),
+            frame = writing => frame,
         };
-        if close_sent {
-            wait_for_close(&mut from_client).await;
+
+        drop((outgoing, incoming));
+        if let Some(frame) = frame {
+            websocket::close(to_client, from_client, frame).await;
         }
     });
 

@@ -22,6 +22,7 @@ mod panics;
 mod policy;
 mod protobuf;
 mod round_trips;
+mod streams;
 mod tenants;
 mod tls;
 mod unauthenticated;

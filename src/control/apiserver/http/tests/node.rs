@@ -31,7 +31,7 @@ static STDIN_BYTES: std::sync::LazyLock<tokio::sync::watch::Sender<Option<usize>
     std::sync::LazyLock::new(|| tokio::sync::watch::Sender::new(None));
 
 /// A log with this `tailLines` fails after its first chunk.
-const FAILING_TAIL_LINES: u64 = 13;
+pub(super) const FAILING_TAIL_LINES: u64 = 13;
 
 /// Ports that send an HTTP response and close; the second one is cut short.
 const HTTP_PORTS: [(u32, &str); 2] = [
@@ -198,7 +198,7 @@ impl Agent for EchoAgent {
 }
 
 /// Creates the node `n1`, backed by an [`EchoAgent`], and the pod `p` running on it.
-async fn pod_on_echo(api: &Api) {
+pub(super) async fn pod_on_echo(api: &Api) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     node(api, "n1", listener.local_addr().unwrap().port()).await;
     let uid = pod(api, "p", "n1").await;

@@ -55,6 +55,21 @@ async fn policies_see_token_requests_and_proxies() {
 }
 
 #[tokio::test]
+async fn a_connect_returns_the_warnings_of_policies() {
+    let c = client().await;
+    super::node::pod_on_echo(&c.handler.api).await;
+    enforce(&c, deny_all(&["pods/exec", "pods/portforward", "*/proxy"]), json!({ "validationActions": ["Warn"] }))
+        .await;
+
+    for subresource in ["p/exec?command=x&stdout=1", "p/portforward", "p:83/proxy/"] {
+        let response = c.open("GET", &format!("/api/v1/namespaces/default/pods/{subresource}"), &[], "").await;
+
+        let warning = response.headers().get("warning").map(|warning| warning.to_str().unwrap());
+        assert!(warning.is_some_and(|warning| warning.contains("say")), "{subresource}: {warning:?}");
+    }
+}
+
+#[tokio::test]
 async fn parameters_must_be_readable_by_the_authors_of_policy_and_binding() {
     let c = client().await;
     let rules = json!([

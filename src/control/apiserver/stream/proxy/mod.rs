@@ -5,8 +5,8 @@ mod node;
 
 pub(crate) use node::node_proxy;
 
-use crate::dialer::{DialTarget, Io, TargetRef, Trust, dial, tls_connect};
-use crate::http::{Handler, HttpResponse, RequestContext, buffered, relayed};
+use crate::dialer::{DialTarget, Io, TargetRef, Trust, dial, dial_exclusive, tls_connect};
+use crate::http::{Handler, HttpResponse, MAX_HEADER_BYTES, MAX_HEADER_FIELDS, RequestContext, buffered, relayed};
 use crate::shares;
 use crate::write::{Caller, Target};
 use bytes::Bytes;
@@ -64,7 +64,7 @@ async fn admit_proxy(handler: &Handler, proxied: &Proxied<'_>, ctx: &RequestCont
         .ok_or_else(|| Status::internal(format!("{plural} are not served")))?;
     let options = json!({ "kind": target.info().proxy_options(), "apiVersion": "v1", "path": proxied.rest });
     let caller = Caller::client(ctx.user.clone(), ctx.default_field_manager());
-    handler.api.admit_connect(&caller, &target.with_subresource(Subresource::Proxy), &options).await
+    handler.api.admit_connect(&caller, &target.with_subresource(Subresource::Proxy), &options, &ctx.warnings).await
 }
 
 /// Forwards a request and returns the response.
@@ -94,7 +94,9 @@ where
 
     let target =
         DialTarget::resolve_pod(&handler.api.store().view(), handler.api.config().node_port, &proxied.reference)?;
-    let io = dial(&handler.nodes, &target).await?;
+    let has_input = upgrade.is_some() || !body.is_end_stream();
+    let io =
+        if has_input { dial_exclusive(&handler.nodes, &target).await? } else { dial(&handler.nodes, &target).await? };
     let unreachable =
         |error: &dyn Error| Status::unavailable(format!("error trying to reach {}: {error}", target.describe()));
     let io: Box<dyn Io> = if target.https {
@@ -103,7 +105,9 @@ where
         io
     };
 
-    let (mut sender, connection) = http1::handshake(TokioIo::new(io)).await.map_err(|error| unreachable(&error))?;
+    let handshake =
+        http1::Builder::new().max_headers(MAX_HEADER_FIELDS).max_buf_size(MAX_HEADER_BYTES).handshake(TokioIo::new(io));
+    let (mut sender, connection) = handshake.await.map_err(|error| unreachable(&error))?;
     task::spawn(connection.with_upgrades());
     let request = backend_request(&target, proxied, ctx, uri, body, upgrade.is_some());
     let mut response = sender.send_request(request).await.map_err(|error| unreachable(&error))?;

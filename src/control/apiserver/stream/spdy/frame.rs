@@ -1,12 +1,11 @@
 //! SPDY frame encoding and decoding.
 
 use super::headers;
+use crate::stream::CHUNK_SIZE;
 use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 const MAX_CONTROL_FRAME_BYTES: usize = 64 * 1024;
-/// Clients send data frames of 32 KB.
-const MAX_DATA_FRAME_BYTES: usize = 4 << 20;
 
 /// Flag of the sender's last frame on a stream.
 const FIN: u8 = 1;
@@ -42,37 +41,69 @@ fn u32_at(bytes: &[u8], at: usize) -> u32 {
     bytes.get(at..at + 4).and_then(|four| four.try_into().ok()).map_or(0, u32::from_be_bytes)
 }
 
-/// Reads one frame.
-///
-/// # Errors
-///
-/// The connection has closed, or the frame is invalid.
-pub(crate) async fn read(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Frame> {
-    let mut head = [0; 8];
-    from.read_exact(&mut head).await?;
-    let [first, second, third, fourth, flags, rest @ ..] = head;
-    let length = rest.iter().fold(0, |length, byte| length << 8 | usize::from(*byte));
-    let control = first & 0x80 != 0;
-    if length > if control { MAX_CONTROL_FRAME_BYTES } else { MAX_DATA_FRAME_BYTES } {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, format!("SPDY frame too large: {length} bytes")));
+/// Reads frames. A data frame can have 16 MiB, so a long one is returned as several.
+#[derive(Default)]
+pub(crate) struct FrameReader {
+    unfinished: Option<DataHead>,
+}
+
+struct DataHead {
+    id: u32,
+    remaining: usize,
+    fin: bool,
+}
+
+impl FrameReader {
+    /// # Errors
+    ///
+    /// The connection has closed, or the frame is invalid.
+    pub(crate) async fn read(&mut self, from: &mut (impl AsyncRead + Unpin)) -> io::Result<Frame> {
+        if let Some(head) = self.unfinished.take() {
+            return self.read_data(from, head).await;
+        }
+
+        let mut head = [0; 8];
+        from.read_exact(&mut head).await?;
+        let [first, second, third, fourth, flags, rest @ ..] = head;
+        let length = rest.iter().fold(0, |length, byte| length << 8 | usize::from(*byte));
+        let fin = flags & FIN != 0;
+
+        let is_control = first & 0x80 != 0;
+        if !is_control {
+            let id = u32::from_be_bytes([first, second, third, fourth]);
+            return self.read_data(from, DataHead { id, remaining: length, fin }).await;
+        }
+
+        if length > MAX_CONTROL_FRAME_BYTES {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, format!("SPDY frame too large: {length} bytes")));
+        }
+        let mut body = vec![0; length];
+        from.read_exact(&mut body).await?;
+
+        Ok(parse_control(u16::from_be_bytes([third, fourth]), &body, fin))
     }
 
-    let mut body = vec![0; length];
-    from.read_exact(&mut body).await?;
+    async fn read_data(&mut self, from: &mut (impl AsyncRead + Unpin), head: DataHead) -> io::Result<Frame> {
+        let mut data = vec![0; head.remaining.min(CHUNK_SIZE)];
+        from.read_exact(&mut data).await?;
 
-    let fin = flags & FIN != 0;
-    if !control {
-        return Ok(Frame::Data { id: u32::from_be_bytes([first, second, third, fourth]), data: body, fin });
+        let remaining = head.remaining - data.len();
+        self.unfinished = (remaining > 0).then_some(DataHead { remaining, ..head });
+
+        Ok(Frame::Data { id: head.id, data, fin: head.fin && remaining == 0 })
     }
+}
 
-    let id = u32_at(&body, 0) & 0x7fff_ffff;
-    Ok(match u16::from_be_bytes([third, fourth]) {
+fn parse_control(kind: u16, body: &[u8], fin: bool) -> Frame {
+    let id = u32_at(body, 0) & 0x7fff_ffff;
+
+    match kind {
         1 => Frame::Open { id, block: body.get(10..).unwrap_or_default().to_vec(), fin },
         3 => Frame::Reset { id },
-        6 => Frame::Ping { id: u32_at(&body, 0) },
+        6 => Frame::Ping { id: u32_at(body, 0) },
         7 => Frame::GoAway,
         _ => Frame::Other,
-    })
+    }
 }
 
 fn control(kind: u8, flags: u8, body: &[u8]) -> Vec<u8> {
@@ -91,6 +122,12 @@ pub(super) fn reply(id: u32, first: bool) -> Vec<u8> {
 /// Encodes the reply to a ping.
 pub(super) fn pong(id: u32) -> Vec<u8> {
     control(6, 0, &id.to_be_bytes())
+}
+
+/// Encodes a frame that clients ignore: the reply to a ping that they have not sent. A ping of our own would need a reply,
+/// and a Go client that cannot write it, because its input is held back, stops reading.
+pub(super) fn heartbeat() -> Vec<u8> {
+    pong(u32::MAX)
 }
 
 /// Encodes a data frame.

@@ -9,4 +9,4 @@ mod session;
 #[cfg(test)]
 mod tests;
 
-pub(super) use session::{SpdyStream, StreamWriter, open};
+pub(super) use session::{Failure, SpdyConnection, SpdyStream, StreamWriter, open};

@@ -1,7 +1,7 @@
 use super::dictionary::dictionary;
 use super::headers::HeaderDecoder;
-use super::open;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use super::{SpdyConnection, SpdyStream, open};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 
 /// Two header blocks as clients compress them; the second refers back to the first.
 const BLOCKS: [&str; 2] = [FIRST, SECOND];
@@ -11,6 +11,14 @@ const SECOND: &str = "c2aa15540a2512d209000000ffff";
 
 fn bytes(hex: &str) -> Vec<u8> {
     (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()
+}
+
+/// A `SYN_STREAM` frame for stream 1.
+fn open_first_stream() -> Vec<u8> {
+    let block = bytes(FIRST);
+    let head = [0x80, 3, 0, 1, 0, 0, 0, u8::try_from(block.len() + 10).unwrap(), 0, 0, 0, 1, 0, 0, 0, 0, 0, 0];
+
+    [&head[..], &block].concat()
 }
 
 #[test]
@@ -34,13 +42,10 @@ async fn streams_are_opened_accepted_and_closed() {
 
     let (mut client, server) = tokio::io::duplex(64 * 1024);
     let mut streams = open(server);
-    let block = bytes(FIRST);
-    let mut open = vec![0x80, 3, 0, 1, 0, 0, 0, u8::try_from(block.len() + 10).unwrap(), 0, 0, 0, 1, 0, 0, 0, 0, 0, 0];
-    open.extend(&block);
-    client.write_all(&open).await.unwrap();
+    client.write_all(&open_first_stream()).await.unwrap();
     client.write_all(&[0, 0, 0, 1, 1, 0, 0, 2, b'h', b'i']).await.unwrap();
 
-    let mut stream = streams.recv().await.unwrap();
+    let mut stream = streams.accept().await.unwrap();
     assert_eq!(stream.header("streamtype"), "error");
     assert_eq!(stream.input.recv().await.unwrap(), "hi");
     assert!(stream.input.recv().await.is_none());
@@ -53,4 +58,65 @@ async fn streams_are_opened_accepted_and_closed() {
     let mut data = [0; 8 + 3 + 8];
     client.read_exact(&mut data).await.unwrap();
     assert_eq!(data, [0, 0, 0, 1, 0, 0, 0, 3, b'y', b'e', b's', 0, 0, 0, 1, 1, 0, 0, 0]);
+}
+
+async fn connection_with_stream() -> (DuplexStream, SpdyConnection, SpdyStream) {
+    let (mut client, server) = tokio::io::duplex(64 * 1024);
+    let mut connection = open(server);
+
+    client.write_all(&open_first_stream()).await.unwrap();
+    let stream = connection.accept().await.unwrap();
+
+    (client, connection, stream)
+}
+
+#[tokio::test]
+async fn the_largest_data_frame_arrives() {
+    const BYTES: usize = (1 << 24) - 1;
+
+    let (mut client, _connection, mut stream) = connection_with_stream().await;
+    let frame = [vec![0, 0, 0, 1, 1, 0xff, 0xff, 0xff], vec![7; BYTES]].concat();
+
+    let receiving = async {
+        let mut received = 0;
+        while let Some(data) = stream.input.recv().await {
+            received += data.len();
+        }
+        received
+    };
+
+    assert_eq!(tokio::join!(client.write_all(&frame), receiving).1, BYTES);
+}
+
+#[tokio::test]
+async fn an_invalid_frame_is_known_by_the_time_that_input_ends() {
+    let (mut client, connection, mut stream) = connection_with_stream().await;
+
+    client.write_all(&[0x80, 3, 0, 1, 0, 0xff, 0xff, 0xff]).await.unwrap();
+
+    assert!(stream.input.recv().await.is_none());
+    assert!(connection.failure().check().is_err());
+}
+
+#[tokio::test]
+async fn a_reset_after_the_end_of_input_stops_the_output() {
+    let (mut client, _connection, stream) = connection_with_stream().await;
+
+    let fin = [0, 0, 0, 1, 1, 0, 0, 0];
+    let reset = [0x80, 3, 0, 3, 0, 0, 0, 8, 0, 0, 0, 1, 0, 0, 0, 5];
+    client.write_all(&[&fin[..], &reset].concat()).await.unwrap();
+
+    stream.output.closed().await;
+    assert!(!stream.output.send(b"unwanted").await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn heartbeats_find_a_client_that_has_left_unread_input() {
+    let (mut client, _connection, stream) = connection_with_stream().await;
+
+    client.write_all(&[0, 0, 0, 1, 0, 0, 0, 1, b'x'].repeat(1000)).await.unwrap();
+    drop(client);
+
+    stream.output.closed().await;
+    assert!(!stream.output.send(b"unwanted").await);
 }

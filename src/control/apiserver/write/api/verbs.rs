@@ -13,7 +13,7 @@ use crate::write::patch::plan_patch;
 use crate::write::replace::Replace;
 use crate::write::request::WriteRequest;
 use crate::write::template::{self, TemplateCreate};
-use crate::write::{Binding, Caller, DeleteOptions, Deleted, PatchKind, Target, WriteOptions};
+use crate::write::{Binding, Caller, DeleteOptions, Deleted, PatchKind, Target, Warnings, WriteOptions};
 use raftsman_apimachinery::status::Status;
 use raftsman_state::Object;
 use serde_json::Value;
@@ -227,8 +227,14 @@ impl Api {
     /// # Errors
     ///
     /// Admission errors, and 404.
-    pub(crate) async fn admit_connect(&self, caller: &Caller, target: &Target, body: &Value) -> Result<(), Status> {
-        let options = WriteOptions::default();
+    pub(crate) async fn admit_connect(
+        &self,
+        caller: &Caller,
+        target: &Target,
+        body: &Value,
+        warnings: &Warnings,
+    ) -> Result<(), Status> {
+        let options = WriteOptions { warnings: warnings.clone(), ..WriteOptions::default() };
         self.admit(WriteRequest { caller, target, options: &options }, Operation::Connect, body).await.map(drop)
     }
 

@@ -1,0 +1,123 @@
+//! Streams that exceed a limit or break: the client gets every byte, or the reason why not.
+
+use super::node::{FAILING_TAIL_LINES, pod_on_echo};
+use crate::http::test_server::{TestServer, start_server};
+use crate::http::{MAX_HEADER_BYTES, MAX_HEADER_FIELDS};
+use bytes::Bytes;
+use futures::{SinkExt as _, Stream, StreamExt as _};
+use http::Request;
+use http_body_util::Empty;
+use hyper::client::conn::{http1, http2};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use serde_json::Value;
+use tokio::io::AsyncWriteExt as _;
+use tokio::net::TcpStream;
+use tokio_rustls::client::TlsStream;
+use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
+use tokio_tungstenite::tungstenite::{Error, Message};
+
+/// A command that copies stdin to stderr, and exits with 3.
+const ECHO: &str = "exec?command=echo&stdin=1&stderr=1";
+
+async fn open(subresource: &str, protocol: &str) -> (TestServer, WebSocketStream<TlsStream<TcpStream>>) {
+    let server = start_server().await;
+    pod_on_echo(&server.api).await;
+
+    let url = format!("wss://{}/api/v1/namespaces/default/pods/p/{subresource}", server.address);
+    let mut request = url.into_client_request().unwrap();
+    request.headers_mut().insert("sec-websocket-protocol", protocol.parse().unwrap());
+
+    let stream = server.connect(server.admin(), b"http/1.1").await;
+    let (socket, _) = tokio_tungstenite::client_async(request, stream).await.unwrap();
+    (server, socket)
+}
+
+/// Reads an exec session to its end. Returns the length of stderr, and the message of the `Status`.
+async fn outcome(mut socket: impl Stream<Item = Result<Message, Error>> + Unpin) -> (usize, String) {
+    let mut stderr = 0;
+
+    loop {
+        let message = socket.next().await.unwrap().unwrap().into_data();
+        match message.split_first() {
+            Some((2, data)) => stderr += data.len(),
+            Some((3, data)) => {
+                let status: Value = serde_json::from_slice(data).unwrap();
+                return (stderr, status["message"].as_str().unwrap().to_owned());
+            }
+            _ => {}
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_message_larger_than_the_nodes_limit_arrives() {
+    const BYTES: usize = 20 << 20;
+
+    let (_server, socket) = open(ECHO, "v5.channel.k8s.io").await;
+    let (mut sink, source) = socket.split();
+
+    let sending = async {
+        sink.send(Message::binary(vec![0; 1 + BYTES])).await.unwrap();
+        sink.send(Message::binary(vec![255, 0])).await.unwrap();
+    };
+    let ((), (echoed, status)) = tokio::join!(sending, outcome(source));
+
+    assert_eq!(echoed, BYTES);
+    assert!(status.ends_with("exit status 3"), "{status}");
+}
+
+#[tokio::test]
+async fn a_message_above_the_limit_fails_the_session_with_its_reason() {
+    let (_server, mut socket) = open(ECHO, "v5.channel.k8s.io").await;
+
+    let head = [&[0x82, 0xff][..], &(65_u64 << 20).to_be_bytes(), &[0; 4]].concat();
+    socket.get_mut().write_all(&head).await.unwrap();
+    // The client reads only once it has sent everything.
+    socket.get_mut().write_all(&vec![0; 65 << 20]).await.unwrap();
+
+    let (_, status) = outcome(socket).await;
+    assert!(status.contains("exceeds the limit of 67108864 bytes"), "{status}");
+}
+
+#[tokio::test]
+async fn a_session_that_ends_with_its_master_says_so() {
+    let (server, socket) = open(ECHO, "v5.channel.k8s.io").await;
+
+    server.shutdown.cancel();
+
+    let (_, status) = outcome(socket).await;
+    assert!(status.starts_with("the master is shutting down"), "{status}");
+}
+
+#[tokio::test]
+async fn a_log_that_fails_closes_its_websocket_with_an_error() {
+    let (_server, socket) = open(&format!("log?tailLines={FAILING_TAIL_LINES}"), "binary.k8s.io").await;
+
+    let messages: Vec<Message> = socket.take(3).map(Result::unwrap).collect().await;
+
+    let [_, Message::Binary(part), Message::Close(Some(close))] = messages.as_slice() else { panic!("{messages:?}") };
+    assert_eq!((&part[..], close.code, close.reason.as_str()), (&b"part"[..], CloseCode::Error, "read error"));
+}
+
+#[tokio::test]
+async fn both_http_versions_accept_the_same_headers() {
+    let server = start_server().await;
+
+    let request = || {
+        let request = Request::get(format!("https://{}/version", server.address));
+        let request = (2..MAX_HEADER_FIELDS).fold(request, |request, number| request.header("x-group", number));
+        request.header("cookie", "c".repeat(MAX_HEADER_BYTES * 7 / 8)).body(Empty::<Bytes>::new()).unwrap()
+    };
+
+    let io = TokioIo::new(server.connect(server.admin(), b"http/1.1").await);
+    let (mut sender, connection) = http1::handshake(io).await.unwrap();
+    tokio::spawn(connection);
+    assert_eq!(sender.send_request(request()).await.unwrap().status(), 200);
+
+    let io = TokioIo::new(server.connect(server.admin(), b"h2").await);
+    let (mut sender, connection) = http2::handshake(TokioExecutor::new(), io).await.unwrap();
+    tokio::spawn(connection);
+    assert_eq!(sender.send_request(request()).await.unwrap().status(), 200);
+}
