@@ -2,6 +2,7 @@
 //!
 //! Mirrors Kubernetes' `staging/src/k8s.io/kubectl/pkg/cmd/exec/exec.go`.
 
+mod session;
 mod terminal;
 #[cfg(test)]
 mod tests;
@@ -9,25 +10,22 @@ mod tests;
 use crate::manifest::ManifestSources;
 use crate::pods::{choose_container, resolve_pods, workload_pods};
 use crate::resources::{Catalog, select_from_manifests};
-use anyhow::{Context, bail};
+use anyhow::bail;
 use clap::Args;
 use k8s_openapi::api::core::v1::Pod;
-use kube::Api;
-use kube::api::{AttachParams, AttachedProcess};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Status;
+use kube::Resource as _;
+use kube::api::{AttachParams, Request};
 use raftsman_client::connect::Cluster;
 use raftsman_client::duration_flags::parse_timeout;
 use raftsman_client::kubeconfig::Target;
 use raftsman_client::output::ErrorReporter;
 use raftsman_util::error::error_chain;
-use raftsman_util::task;
 use serde_json::Value;
-use std::io::Read;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
-use terminal::{RawMode, size};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::signal::unix::{SignalKind, signal};
+use terminal::RawMode;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -68,7 +66,6 @@ pub async fn run(options: &ExecOptions) -> anyhow::Result<ExitCode> {
     let pod = resolve_pod(&cluster, options).await?;
     let text = |field: &str| pod["metadata"][field].as_str().unwrap_or_default();
     let name = text("name");
-    let pods: Api<Pod> = Api::namespaced(cluster.client().clone(), text("namespace"));
 
     // As in kubectl, request a TTY only if standard input is a terminal.
     let tty = options.tty && options.stdin && terminal::is_terminal();
@@ -85,12 +82,15 @@ pub async fn run(options: &ExecOptions) -> anyhow::Result<ExitCode> {
         tty,
         ..AttachParams::default()
     };
-    let process = pods.exec(name, &options.command, &parameters).await.map_err(|error| exec_error(&error, name))?;
+    let request =
+        Request::new(Pod::url_path(&(), Some(text("namespace")))).exec(name, &options.command, &parameters)?;
+    let connection = cluster.client().connect(request).await.map_err(|error| exec_error(&error, name))?;
 
     let raw = if tty { Some(RawMode::enter()?) } else { None };
-    let result = stream_session(process, tty, options.quiet).await;
+    let status = session::run(connection, &parameters).await;
     drop(raw);
-    result
+
+    exit_code(status?, options)
 }
 
 /// Finds the target pod. For a workload, waits while its pod is pending.
@@ -137,64 +137,7 @@ fn exec_error(error: &kube::Error, pod: &str) -> anyhow::Error {
     }
 }
 
-async fn stream_session(mut process: AttachedProcess, tty: bool, quiet: bool) -> anyhow::Result<ExitCode> {
-    let status = process.take_status();
-
-    if let Some(mut input) = process.stdin() {
-        let mut chunks = read_stdin();
-        task::spawn(async move {
-            while let Some(chunk) = chunks.recv().await {
-                if input.write_all(&chunk).await.is_err() || input.flush().await.is_err() {
-                    break;
-                }
-            }
-            // Propagate EOF to the command.
-            let _ = input.shutdown().await;
-        });
-    }
-
-    if tty && let Some(mut sizes) = process.terminal_size() {
-        let mut changes = signal(SignalKind::window_change()).context("failed to watch the terminal size")?;
-        task::spawn(async move {
-            use futures::SinkExt;
-            loop {
-                if let Some(size) = size()
-                    && sizes.send(size).await.is_err()
-                {
-                    break;
-                }
-                if changes.recv().await.is_none() {
-                    break;
-                }
-            }
-        });
-    }
-
-    let stdout = process.stdout();
-    let stderr = process.stderr();
-    let out = async {
-        if let Some(mut stream) = stdout {
-            let mut local = tokio::io::stdout();
-            copy(&mut stream, &mut local).await;
-        }
-    };
-    let err = async {
-        if let Some(mut stream) = stderr {
-            let mut local = tokio::io::stderr();
-            copy(&mut stream, &mut local).await;
-        }
-    };
-    tokio::join!(out, err);
-
-    let final_status = match status {
-        Some(status) => status.await,
-        None => None,
-    };
-    process.abort();
-
-    let Some(status) = final_status else {
-        bail!("the connection ended before the command did; its outcome is not known")
-    };
+fn exit_code(status: Status, options: &ExecOptions) -> anyhow::Result<ExitCode> {
     if status.status.as_deref() == Some("Success") {
         return Ok(ExitCode::SUCCESS);
     }
@@ -203,44 +146,11 @@ async fn stream_session(mut process: AttachedProcess, tty: bool, quiet: bool) ->
     let code = causes.iter().find(|cause| cause.reason.as_deref() == Some("ExitCode"));
     match code.and_then(|cause| cause.message.as_deref()?.parse::<u8>().ok()) {
         Some(code) => {
-            if !quiet {
+            if !options.quiet {
                 eprintln!("command terminated with exit code {code}");
             }
             Ok(ExitCode::from(code))
         }
         None => bail!("{}", status.message.unwrap_or_else(|| "the command failed".to_owned())),
-    }
-}
-
-/// Reads standard input on a dedicated thread: a blocking read cannot be interrupted and must not delay exit.
-fn read_stdin() -> tokio::sync::mpsc::Receiver<Vec<u8>> {
-    let (sender, receiver) = tokio::sync::mpsc::channel(4);
-    std::thread::spawn(move || {
-        let mut buffer = vec![0; 16 * 1024];
-        while let Ok(count) = std::io::stdin().read(&mut buffer) {
-            if count == 0 || sender.blocking_send(buffer[..count].to_vec()).is_err() {
-                break;
-            }
-        }
-    });
-    receiver
-}
-
-/// Copies until EOF, flushing each chunk.
-async fn copy(from: &mut (impl AsyncReadExt + Unpin), to: &mut (impl AsyncWriteExt + Unpin)) {
-    let mut buffer = vec![0; 16 * 1024];
-    while let Ok(count) = from.read(&mut buffer).await {
-        if count == 0 {
-            break;
-        }
-
-        let written = match to.write_all(&buffer[..count]).await {
-            Ok(()) => to.flush().await,
-            Err(error) => Err(error),
-        };
-        // The reader is gone. Exit here, or the remote command would block on its output forever.
-        if let Err(error) = written {
-            raftsman_client::output::exit_on_write_error(&error);
-        }
     }
 }
