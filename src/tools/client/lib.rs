@@ -5,6 +5,7 @@ pub mod connect;
 pub mod custom_columns;
 pub mod duration_flags;
 pub mod faults;
+pub mod json;
 pub mod kubeconfig;
 pub mod member;
 pub mod output;

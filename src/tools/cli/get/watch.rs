@@ -146,7 +146,7 @@ impl Watch<'_> {
             };
 
             // A truncated last line of a broken response. The next watch delivers the event again.
-            let Ok(event) = serde_json::from_slice::<Value>(&line) else {
+            let Ok(event) = raftsman_client::json::parse_response(&line) else {
                 return Err(WatchEnd::Disconnected { made_progress });
             };
             self.handle_event(event, version)?;

@@ -162,7 +162,7 @@ impl Cluster {
             }
         };
 
-        serde_json::from_slice(&bytes).map_err(|error| invalid_response(operation, error))
+        crate::json::parse_response(&bytes).map_err(|error| invalid_response(operation, error))
     }
 }
 

@@ -27,10 +27,11 @@ const MAX_ROUNDS: u32 = 3;
 /// A node is considered down once this many masters cannot reach it. Each attempt may cost a connect timeout.
 const MAX_NODE_ATTEMPTS: u32 = 2;
 const RETRY_DELAY: Duration = Duration::from_millis(300);
-/// Time until the response headers of an idempotent request.
+/// Time until the response headers of an idempotent request, in the first attempt. It doubles with each timeout, up to
+/// [`MAX_TIMEOUT`], because the request may be slow on every master, as with a slow webhook or aggregated API.
 const IDEMPOTENT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time until the response headers of a non-idempotent request.
-const NON_IDEMPOTENT_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time until the response headers of a request that cannot be retried: kube-apiserver's default request timeout.
+const MAX_TIMEOUT: Duration = Duration::from_secs(60);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time for one master's whole response. Longer than a master may wait for a leader.
 const DIRECT_REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
@@ -246,6 +247,7 @@ impl Masters {
         let mut error_response = None;
         let mut node_attempts = 0;
         let mut first_lost: Option<LostAttempt> = None;
+        let mut timeout = if idempotent { IDEMPOTENT_TIMEOUT } else { MAX_TIMEOUT };
 
         for round in 0..MAX_ROUNDS {
             if round > 0 {
@@ -262,7 +264,7 @@ impl Masters {
 
             for step in 0..count {
                 let index = (first + step) % count;
-                let outcome = self.try_one(index, &parts, &body, idempotent).await;
+                let outcome = self.try_one(index, &parts, &body, timeout).await;
                 self.is_current_healthy.store(matches!(outcome, Attempt::Response(_)), Ordering::Relaxed);
 
                 match outcome {
@@ -291,6 +293,9 @@ impl Masters {
                     }
                     Attempt::NeverSent(reason) => tried.push(format!("{}: {reason}", self.name(index))),
                     Attempt::Lost(reason) if idempotent => {
+                        if matches!(reason, AttemptError::TimedOut(_)) {
+                            timeout = MAX_TIMEOUT.min(2 * timeout);
+                        }
                         tried.push(format!("{}: {reason}", self.name(index)));
                         first_lost.get_or_insert(LostAttempt { master: index, reason });
                     }
@@ -311,7 +316,7 @@ impl Masters {
         }
     }
 
-    async fn try_one(&self, index: usize, parts: &http::request::Parts, body: &Bytes, idempotent: bool) -> Attempt {
+    async fn try_one(&self, index: usize, parts: &http::request::Parts, body: &Bytes, timeout: Duration) -> Attempt {
         let Some((_, client)) = self.peer(index) else {
             return Attempt::NeverSent(AttemptError::UnknownMaster);
         };
@@ -321,7 +326,6 @@ impl Masters {
         *request.uri_mut() = parts.uri.clone();
         *request.headers_mut() = parts.headers.clone();
 
-        let timeout = if idempotent { IDEMPOTENT_TIMEOUT } else { NON_IDEMPOTENT_TIMEOUT };
         match tokio::time::timeout(timeout, client.send(request)).await {
             Ok(Ok(response)) => Attempt::Response(response),
             Ok(Err(error)) if never_sent(&error) => Attempt::NeverSent(AttemptError::Request(Arc::new(error))),

@@ -23,6 +23,10 @@ use std::sync::Arc;
 use tower::retry::RetryLayer;
 use tower::{BoxError, ServiceBuilder, ServiceExt as _};
 
+/// A response can have 200 warnings of 4,096 characters, each in a header. hyper's defaults are 100 fields and 408 KiB.
+const MAX_HEADER_FIELDS: usize = 1000;
+const MAX_HEADER_BYTES: usize = 4 << 20;
+
 /// Builds a client that connects without a proxy.
 pub(super) fn direct_client(config: &Config) -> anyhow::Result<Client> {
     let mut tcp = HttpConnector::new();
@@ -51,7 +55,10 @@ pub(super) fn client_with(
     config: &Config,
     connector: impl Connect + Clone + Send + Sync + 'static,
 ) -> anyhow::Result<Client> {
-    let http = hyper_util::client::legacy::Client::builder(TokioExecutor::new()).build::<_, Body>(connector);
+    let http = hyper_util::client::legacy::Client::builder(TokioExecutor::new())
+        .http1_max_headers(MAX_HEADER_FIELDS)
+        .http1_max_buf_size(MAX_HEADER_BYTES)
+        .build::<_, Body>(connector);
     let retry = config.default_retry.then(|| RetryLayer::new(RetryPolicy::server_retry()));
 
     let service = ServiceBuilder::new()
