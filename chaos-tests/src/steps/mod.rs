@@ -90,6 +90,7 @@ mod smoke;
 mod stateful_set;
 mod static_pod;
 mod storage;
+mod streams;
 mod support_bundle;
 mod systemd;
 mod tiebreaker;
@@ -221,6 +222,7 @@ fn life() -> Vec<(&'static str, Step)> {
         ("masters: an invalid manifest is rejected entirely", bad_input::manifests),
         ("node: a pod runs, logs, exec, describe", node::pod_basics),
         ("node: exit codes, restarts, limits, volumes", node::container_lifecycle),
+        ("streams: every byte arrives, over each protocol", streams::deliver_every_byte),
         ("pods: user namespaces", pod_fields::user_namespaces),
         ("pods: env files, debugging with a target container", pod_fields::env_files_and_debugging),
         ("pods: runtime classes, FQDN host names, restart rules", pod_fields::runtime_class_fqdn_and_restart_rules),
