@@ -14,6 +14,9 @@ use std::path::{Path, PathBuf};
 /// Held during writes and moves. Otherwise a move could replace a new key with a link to the previous one.
 static CHANGING: Mutex<()> = Mutex::new(());
 
+/// Docker and Podman create these. With some storage drivers, a container's layer looks like an ordinary disk.
+const CONTAINER_MARKERS: [&str; 2] = ["/.dockerenv", "/run/.containerenv"];
+
 /// Replaces a key file, or its target if it is a symlink.
 ///
 /// # Errors
@@ -54,7 +57,12 @@ pub(crate) fn move_and_link(path: &Path, dir: &Path) -> io::Result<()> {
 fn create_key_dir(dir: &Path, origin: &Path) -> io::Result<()> {
     let existing = dir.ancestors().find(|ancestor| ancestor.exists()).unwrap_or(Path::new("."));
     let is_volatile = [TMPFS_MAGIC, OVERLAYFS_SUPER_MAGIC].contains(&statfs(existing)?.filesystem_type());
-    if is_volatile && fs::metadata(existing)?.dev() != fs::metadata(origin)?.dev() {
+    let is_on_other_device = fs::metadata(existing)?.dev() != fs::metadata(origin)?.dev();
+
+    let is_container = CONTAINER_MARKERS.iter().any(|marker| Path::new(marker).exists());
+    let leaves_volume = is_container && is_on_root_mount(existing)? && !is_on_root_mount(origin)?;
+
+    if (is_volatile && is_on_other_device) || leaves_volume {
         return Err(io::Error::other("it is on a tmpfs or in a container's layer; mount a volume there"));
     }
 
@@ -62,6 +70,12 @@ fn create_key_dir(dir: &Path, origin: &Path) -> io::Result<()> {
 
     // The new directory must survive a power cut before a link leads into it.
     File::open(existing)?.sync_all()
+}
+
+fn is_on_root_mount(path: &Path) -> io::Result<bool> {
+    let path = path.canonicalize()?;
+
+    Ok(!path.ancestors().any(|dir| dir.parent().is_some() && raftsman_sys::is_mount_point(dir)))
 }
 
 /// `preferred`, with a number if that holds another key: it may still open a data directory that was set aside.
@@ -89,5 +103,34 @@ fn read_if_present(path: &Path) -> io::Result<Option<String>> {
     match fs::read_to_string(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         result => result.map(Some),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn link_to_another_mount_leaves_the_root_mount() {
+        let root = tempfile::tempdir().unwrap();
+        let link = root.path().join("data");
+        std::os::unix::fs::symlink("/proc/self", &link).unwrap();
+
+        assert!(is_on_root_mount(Path::new("/")).unwrap());
+        assert!(!is_on_root_mount(&link).unwrap());
+    }
+
+    #[test]
+    fn interrupted_move_is_completed() {
+        let root = tempfile::tempdir().unwrap();
+        let (path, dir) = (root.path().join("pki/disk.key"), root.path().join("keys"));
+        write_key_file(&path, "key").unwrap();
+        write_key_file(&dir.join("disk.key"), "key").unwrap();
+        std::os::unix::fs::symlink(dir.join("disk.key"), with_suffix(&path, "link")).unwrap();
+
+        move_and_link(&path, &dir).unwrap();
+
+        assert_eq!(fs::read_link(&path).unwrap(), dir.join("disk.key"));
+        assert_eq!(fs::read_to_string(&path).unwrap(), "key");
     }
 }
