@@ -60,12 +60,14 @@ impl SecretCipher {
         stored.starts_with(MAGIC)
     }
 
-    /// The bytes to store for `plain`.
+    /// The bytes to store for `plain`. Blocks while the key is not saved.
     pub fn encrypt<'a>(&self, plain: &'a [u8]) -> io::Result<Cow<'a, [u8]>> {
-        match self.key.get() {
-            Some(key) => seal(key, plain).map(Cow::Owned).map_err(|_| io::Error::other("encryption failed")),
-            None => Ok(Cow::Borrowed(plain)),
-        }
+        let Some(key) = self.key.get() else { return Ok(Cow::Borrowed(plain)) };
+
+        // First, because a disk that has room for this file again may have room for its key.
+        self.file.retry_save(key);
+
+        seal(key, plain).map(Cow::Owned).map_err(|_| io::Error::other("encryption failed"))
     }
 
     /// Reads a file, encrypted or not.

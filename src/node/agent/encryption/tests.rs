@@ -55,6 +55,21 @@ fn unusable_pki_dir_does_not_cost_the_key() {
     assert!(SecretCipher::open(&config).is_enabled());
 }
 
+#[test]
+fn key_that_failed_to_be_saved_is_saved_with_the_next_file() {
+    let root = tempfile::tempdir().unwrap();
+    let config = config(root.path(), "data/pki");
+    let (obstacle, path) = (root.path().join("data.keys"), root.path().join("token"));
+    fs::write(&obstacle, "").unwrap();
+    let cipher = SecretCipher::open(&config);
+    cipher.enable();
+
+    fs::remove_file(obstacle).unwrap();
+    cipher.write(&path, SECRET).unwrap();
+
+    assert_eq!(SecretCipher::open(&config).read(&path).unwrap(), SECRET);
+}
+
 #[tokio::test]
 async fn cached_secrets_are_encrypted_from_level_5_and_open_without_masters() {
     let root = tempfile::tempdir().unwrap();
