@@ -67,6 +67,12 @@ impl Limits {
         if self.disk < GIB { 4 * MIB } else { 16 * MIB }
     }
 
+    /// The free space below which the next segment may not fit. ext4 reports 2% of its size, at most 16 MiB, as free even when
+    /// it is full: it keeps that for its own metadata, also from root.
+    pub(crate) fn segment_floor(self) -> u64 {
+        self.segment() + (self.disk / 50).min(16 * MIB)
+    }
+
     /// The size above which the oldest entries of the Raft log are purged.
     fn log(self) -> u64 {
         (self.disk / QUOTA_DIVISOR).clamp(32 * MIB, GIB)

@@ -97,7 +97,7 @@ impl Reserve {
     /// Releases the reserve of a running master whose next log segment would not fit. Otherwise sizes it for `data` bytes of
     /// objects and history. Blocks.
     pub(crate) fn maintain(&mut self, data: u64, free: u64) -> io::Result<()> {
-        self.release(free, self.limits.segment())?;
+        self.release(free, self.limits.segment_floor())?;
         if self.is_probing() {
             return Ok(());
         }
@@ -204,5 +204,16 @@ mod tests {
         assert_eq!(maintain(reserve, MIB, 15 * MIB).await, 0, "released space must stay free");
 
         assert_eq!(maintain(reserve, MIB, 100 * MIB).await, 16);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_reserve_is_released_at_the_free_space_that_a_full_ext4_reports() {
+        let directory = tempfile::tempdir().unwrap();
+        let reserve = &mut Reserve::new(directory.path(), Limits::new(2048 * MIB, u64::MAX, None));
+
+        assert_eq!(maintain(reserve, MIB, 1024 * MIB).await, 32);
+
+        assert_eq!(maintain(reserve, MIB, 16 * MIB).await, 31);
+        assert_eq!(maintain(reserve, MIB, 17 * MIB).await, 0);
     }
 }
