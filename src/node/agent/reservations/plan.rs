@@ -4,6 +4,7 @@ use raftsman_apimachinery::quantity::Quantity;
 use raftsman_config::{KubeletConfig, Role, Threshold};
 use raftsman_node_host::MachineInfo;
 use raftsman_runtime::interface::{NodeLimit, NodeUsage};
+use std::collections::BTreeMap;
 
 const MIB: u64 = 1 << 20;
 
@@ -43,6 +44,8 @@ pub struct Reservations {
     memory: Option<u64>,
     /// Pods are evicted when less than this is left of `memory`.
     eviction_threshold: u64,
+    /// The same, after a grace period. It does not lower the allocatable memory.
+    soft_threshold: u64,
     pids: Option<u64>,
     cpu_shares: Option<u64>,
 }
@@ -60,11 +63,15 @@ impl Reservations {
             |capacity: u64, resource| Some(capacity.saturating_sub(reserved(kubelet, resource, Quantity::value)?));
         // Huge pages are not charged to the memory cgroup, and are of no use to the host.
         let memory = machine.memory.saturating_sub(machine.huge_pages.values().sum());
-        let threshold = kubelet.hard_thresholds().get("memory.available").and_then(|text| Threshold::parse(text));
+        let threshold = |thresholds: &BTreeMap<String, String>| {
+            let threshold = thresholds.get("memory.available").and_then(|text| Threshold::parse(text));
+            threshold.map_or(0, |threshold| threshold.resolve(machine.memory))
+        };
 
         Self {
             memory: left(memory, "memory"),
-            eviction_threshold: threshold.map_or(0, |threshold| threshold.resolve(machine.memory)),
+            eviction_threshold: threshold(&kubelet.hard_thresholds()),
+            soft_threshold: threshold(&kubelet.eviction_soft),
             pids: pid_capacity.and_then(|capacity| left(capacity, "pid")),
             cpu_shares: reserved(kubelet, "cpu", Quantity::milli_value).map(|millis| cpu_shares(machine.cpus, millis)),
         }
@@ -75,11 +82,12 @@ impl Reservations {
     pub(super) fn plan(&self, usage: NodeUsage, requested_memory: u64) -> Plan {
         let mut plan = Plan { limits: vec![NodeLimit::CpuShares(self.cpu_shares)], deferred: Vec::new() };
 
-        let needed = usage.working_set.max(requested_memory);
+        let soft_margin = self.soft_threshold.saturating_sub(self.eviction_threshold);
+        let needed = usage.working_set.saturating_add(soft_margin).max(requested_memory);
         let allocatable = |limit: u64| limit.saturating_sub(self.eviction_threshold);
         match lowered(self.memory, usage.memory_limit).map(allocatable) {
             Some(allocatable) if needed > allocatable || allocatable == 0 => plan.deferred.push(format!(
-                "pods use or request {} MiB of memory, and {} MiB are allocatable; move pods away or reserve less",
+                "pods need {} MiB of memory, and {} MiB are allocatable; move pods away or reserve less",
                 needed.div_ceil(MIB),
                 allocatable / MIB
             )),

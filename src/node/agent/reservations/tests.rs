@@ -70,6 +70,21 @@ fn limit_is_lowered_only_once_the_pods_fit() {
 }
 
 #[test]
+fn limit_waits_while_it_would_cause_a_soft_eviction() {
+    let reserved = reservations(json!({
+        "systemReserved": { "memory": "1Gi" },
+        "evictionSoft": { "memory.available": "1Gi" },
+    }));
+    let is_set = |working_set, requested| {
+        let plan = reserved.plan(NodeUsage { working_set, ..NodeUsage::default() }, requested);
+        plan.limits.contains(&Memory(Some(3 * GIB)))
+    };
+
+    assert!(is_set(2 * GIB, 3 * GIB - 100 * MIB));
+    assert!(!is_set(2 * GIB + 1, 0));
+}
+
+#[test]
 fn host_with_both_roles_reserves_by_default() {
     let defaults = |kubelet: Value, roles: &[Role], memory| {
         let mut kubelet: KubeletConfig = serde_json::from_value(kubelet).unwrap();
