@@ -8,6 +8,11 @@ use raftsman_runtime::interface::ContainerPhase;
 /// runs to completion would do its work twice, and a pod with an identity would run beside its replacement. A fenced
 /// pod waits for its grant instead, which a thaw can give without masters.
 pub(super) fn waits_for_sync(input: &PlanInput<'_>) -> bool {
+    // The cache lacks the end of a pod that was evicted without masters. Nothing would unmount its volumes a second time.
+    if input.unsynced && input.observed.is_some_and(|pod| pod.released) {
+        return true;
+    }
+
     if !input.unsynced || input.fence.fenced || has_run_in_sandbox(input) {
         return false;
     }

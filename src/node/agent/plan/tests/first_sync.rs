@@ -45,6 +45,13 @@ fn pod_continues_only_if_it_has_run_since_the_boot() {
 }
 
 #[test]
+fn released_pod_is_not_set_up_again() {
+    let released = PodStatus { released: true, ready: false, ..recent_sandbox(vec![exited("c", 0, 51, 52, 143)]) };
+
+    assert_eq!(plan_before_sync(&simple_pod("Always"), Some(&released)), [""; 0]);
+}
+
+#[test]
 fn fenced_pod_waits_only_for_its_grant() {
     let pod = simple_pod("Never");
     let state = prepared(&["c"]);
