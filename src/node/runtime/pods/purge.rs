@@ -3,7 +3,6 @@
 use crate::cgroup::{self, Hierarchies};
 use crate::pods::config::PodsConfig;
 use crate::pods::{log_paths, pidfd, sandbox, status};
-use crate::supervisor::spill;
 use raftsman_sys as sys;
 use std::fs;
 use std::time::{Duration, Instant};
@@ -36,7 +35,7 @@ pub fn purge(config: &PodsConfig) -> Vec<String> {
 
     for uid in status::uids(config).unwrap_or_default() {
         log_paths::remove_pod_logs(config, &uid);
-        sandbox::spillable_records(&config.pod(&uid)).iter().for_each(|file| spill::discard(file));
+        sandbox::discard_spilled_records(&config.pod(&uid));
         let Ok(Some(processes)) = status::processes(&config.pod(&uid)) else {
             continue;
         };

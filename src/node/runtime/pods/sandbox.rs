@@ -34,11 +34,16 @@ const REMOTE_VOLUMES_DIR: &str = "remote";
 pub(crate) async fn create(inner: &Arc<Inner>, spec: &PodSpec) -> Result<PodStatus, RuntimeError> {
     let _lock = inner.lock_pod(&spec.uid).await;
     let paths = inner.config.pod(&spec.uid);
+    let is_recorded = paths.record().exists();
+    if !is_recorded {
+        // Spilled records outlast a state directory that is deleted as a whole, and a static pod returns with the same UID.
+        discard_spilled_records(&paths);
+    }
+
     if paths.is_released() {
         return Err(released_error(&spec.uid));
     }
 
-    let is_recorded = paths.record().exists();
     if !is_recorded {
         let inner = inner.clone();
         let spec = spec.clone();
@@ -292,8 +297,14 @@ fn container_state_files(paths: &PodPaths) -> Vec<PathBuf> {
     containers.map(|container| container.path().join(STATE_FILE)).collect()
 }
 
+pub(super) fn discard_spilled_records(paths: &PodPaths) {
+    for file in spillable_records(paths) {
+        spill::discard(&file);
+    }
+}
+
 /// The records of a pod that may have been spilled.
-pub(super) fn spillable_records(paths: &PodPaths) -> Vec<PathBuf> {
+fn spillable_records(paths: &PodPaths) -> Vec<PathBuf> {
     [container_state_files(paths), vec![paths.released(), paths.file(FENCE_FILE)]].concat()
 }
 

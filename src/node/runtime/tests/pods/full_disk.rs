@@ -93,6 +93,23 @@ async fn pod_ends_without_free_inodes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn new_pod_does_not_inherit_spilled_records() {
+    let disk = SmallDisk::new();
+    let machine = TestHost::at(disk.path()).await;
+    let pods = machine.agent().await;
+    pods.create_pod(&pod("a")).await.unwrap();
+    pods.release_pod("a").await.unwrap();
+
+    // A second release frees nothing, so its marker stays spilled.
+    disk.fill_blocks();
+    pods.release_pod("a").await.unwrap();
+    fs::remove_file(disk.path().join("ballast")).unwrap();
+    fs::remove_dir_all(machine.config.state_dir.join("pods/a")).unwrap();
+
+    assert!(!pods.create_pod(&pod("a")).await.unwrap().released);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn hooks_and_probes_run_without_free_blocks() {
     let disk = SmallDisk::new();
     let machine = TestHost::at(disk.path()).await;
