@@ -202,6 +202,9 @@ impl Plan {
         // Before the network: a volume may write back its data through a Service.
         errors.extend(self.files.mounts.unmount());
         errors.extend(host.network().remove().await.into_iter().map(anyhow::Error::msg));
+
+        // The records are named after the path as configured.
+        raftsman_runtime::discard_spilled_records(&host.config.data_dir.join("node"));
         errors.extend(self.files.delete_data());
 
         if errors.is_empty() {

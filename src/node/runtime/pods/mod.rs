@@ -43,4 +43,4 @@ pub use app_armor::has_app_armor;
 pub use config::PodsConfig;
 pub(crate) use lease_page::LeasePage;
 pub use local::LocalPods;
-pub use purge::purge;
+pub use purge::{discard_spilled_records, purge};

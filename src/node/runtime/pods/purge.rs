@@ -5,10 +5,21 @@ use crate::pods::config::PodsConfig;
 use crate::pods::{log_paths, pidfd, sandbox, status};
 use raftsman_sys as sys;
 use std::fs;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// How long to wait for killed processes to disappear.
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Removes the records that the pods of a state directory keep in memory because their disk was full. Call it just before
+/// that directory is deleted, because its pods' directories name them. `state_dir` must be spelled as the agent's.
+pub fn discard_spilled_records(state_dir: &Path) {
+    let config = PodsConfig::new(state_dir, "");
+
+    for uid in status::uids(&config).unwrap_or_default() {
+        sandbox::discard_spilled_records(&config.pod(&uid));
+    }
+}
 
 /// Kills every pod of a state directory and removes its cgroups, mounts and files, but keeps images. Used to tear down
 /// a node after its agent has exited. Continues after errors and returns them all.
@@ -61,4 +72,32 @@ pub fn purge(config: &PodsConfig) -> Vec<String> {
     }
 
     problems
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::supervisor::spill;
+
+    #[test]
+    fn only_the_spilled_records_of_one_state_directory_are_discarded() {
+        if !nix::unistd::geteuid().is_root() {
+            return;
+        }
+
+        let top = tempfile::tempdir().unwrap();
+        let spilled = ["n1", "n2"].map(|host| {
+            let pod = PodsConfig::new(top.path().join(host), "").pod("a");
+            fs::create_dir_all(&pod.directory).unwrap();
+            fs::write(pod.record(), "").unwrap();
+            spill::write(&pod.released(), b"").unwrap();
+            spill::location(&pod.released())
+        });
+
+        discard_spilled_records(&top.path().join("n1"));
+        let remaining = spilled.each_ref().map(|file| file.exists());
+        discard_spilled_records(&top.path().join("n2"));
+
+        assert_eq!(remaining, [false, true]);
+    }
 }

@@ -23,7 +23,7 @@ pub(crate) fn location(path: &Path) -> PathBuf {
     Path::new(SPILL_DIR).join(crate::hex::sha256(normalized.as_os_str().as_encoded_bytes()))
 }
 
-pub(super) fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
+pub(crate) fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(SPILL_DIR)?;
 
     atomic_file::write(&location(path), bytes, PRIVATE_MODE, Durability::Volatile)

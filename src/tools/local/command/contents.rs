@@ -11,7 +11,7 @@ use crate::plan::LocalCluster;
 use anyhow::{Context, bail};
 use raftsman_api::lineage::data_dir::STAMP_FILE;
 use raftsman_cli::machine::{PLAN_FILE, mount_points, real_path, unmount_matching};
-use raftsman_config::LOG_STORE_DIRECTORY;
+use raftsman_config::{LOG_STORE_DIRECTORY, NODE_SECRETS_KEY_FILE, key_dir_beside};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
@@ -38,7 +38,7 @@ const HOST_ENTRIES: [&str; 13] = [
     STAMP_FILE,
 ];
 /// In `HOST.keys`, which keeps them apart from the data that they protect.
-const HOST_KEYS: [&str; 3] = ["disk.key", "backup.key", "secrets.key"];
+const HOST_KEYS: [&str; 3] = ["disk.key", "backup.key", NODE_SECRETS_KEY_FILE];
 /// A host creates these, but others may fill them.
 const HOST_PARENTS: [&str; 2] = ["var", "manifests"];
 /// Left by an interrupted atomic write.
@@ -64,8 +64,16 @@ pub fn name_of(path: &Path) -> &str {
 
 /// Matches `m1` and `n12`.
 pub fn is_host(name: &str) -> bool {
-    let number = name.strip_prefix(['m', 'n']).unwrap_or_default();
-    !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit())
+    name.strip_prefix(['m', 'n']).is_some_and(is_number)
+}
+
+fn is_number(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// Matches `disk.key.2`, which a master writes if `disk.key` holds the key of an earlier data directory.
+fn is_numbered_key(name: &str) -> bool {
+    name.rsplit_once('.').is_some_and(|(key, number)| HOST_KEYS.contains(&key) && is_number(number))
 }
 
 /// Whether `up` creates or reads an entry of this name in a cluster's directory.
@@ -74,10 +82,6 @@ pub fn is_cluster_entry(entry: &Path) -> bool {
     [PLAN_FILE, KUBECONFIG, "pki", "images"].contains(&name)
         || name.starts_with(TEMP_PREFIX)
         || is_host(name.strip_suffix(".env").or(name.strip_suffix(".keys")).unwrap_or(name))
-}
-
-fn key_dir(host_dir: &Path) -> PathBuf {
-    host_dir.with_extension("keys")
 }
 
 fn is_dedicated(name: &str, dir: &Path) -> bool {
@@ -127,7 +131,7 @@ pub fn claim(cluster: &LocalCluster) -> anyhow::Result<()> {
         if saved.as_ref().is_none_or(|saved| saved.host(&host.name).is_none()) {
             let dir = cluster.host_dir(host);
             ensure_empty(&dir)?;
-            ensure_empty(&key_dir(&dir))?;
+            ensure_empty(&key_dir_beside(&dir))?;
         }
     }
 
@@ -189,7 +193,7 @@ impl Contents {
         } else {
             for host in contents.hosts.clone() {
                 contents.add_shared_host(&host)?;
-                contents.add_named(&key_dir(&host), &HOST_KEYS)?;
+                contents.add_keys(&host)?;
             }
             for (subdir, names) in [("pki", &CA_FILES[..]), ("images", &IMAGE_ENTRIES)] {
                 if !dir.join(subdir).is_symlink() {
@@ -208,15 +212,15 @@ impl Contents {
 
     /// The data of the host that has `dir`. A link or a mount there stays, as the disk of its replacement.
     pub fn of_host(cluster: &LocalCluster, dir: &Path) -> anyhow::Result<Self> {
-        let mut contents = Self::default();
+        let mut contents = Self { hosts: vec![dir.to_owned()], ..Self::default() };
 
-        if !is_dedicated(&cluster.name, &cluster.dir) || raftsman_sys::is_mount_point(&real_path(dir)) {
+        if !is_dedicated(&cluster.name, &cluster.dir) || dir.is_symlink() || raftsman_sys::is_mount_point(dir) {
             contents.add_shared_host(dir)?;
         } else {
             contents.trees = entries(dir)?;
             contents.parents.push(dir.to_owned());
         }
-        contents.add_named(&key_dir(dir), &HOST_KEYS)?;
+        contents.add_keys(dir)?;
 
         Ok(contents)
     }
@@ -224,6 +228,13 @@ impl Contents {
     fn add_shared_host(&mut self, dir: &Path) -> anyhow::Result<()> {
         self.parents.extend(HOST_PARENTS.map(|name| dir.join(name)));
         self.add_named(dir, &HOST_ENTRIES)
+    }
+
+    fn add_keys(&mut self, host_dir: &Path) -> anyhow::Result<()> {
+        let dir = key_dir_beside(host_dir);
+        self.trees.extend(entries(&dir)?.into_iter().filter(|entry| is_numbered_key(name_of(entry))));
+
+        self.add_named(&dir, &HOST_KEYS)
     }
 
     fn add_named(&mut self, dir: &Path, names: &[&str]) -> anyhow::Result<()> {
@@ -243,6 +254,7 @@ impl Contents {
             }
         }
 
+        self.hosts.iter().for_each(|host| raftsman_runtime::discard_spilled_records(&host.join("node")));
         self.trees.iter().try_for_each(|tree| remove_tree(tree))?;
 
         // Each fails if it is a link or a mount point, or holds other files.
@@ -323,10 +335,21 @@ mod tests {
 
     #[test]
     fn only_the_clusters_files_are_removed() {
-        let foreign = ["photos/a.png", "m2/log", "m1/notes", "m1/var/notes", "m1.env", "images/logo.png", "pki/my.key"];
+        let foreign = [
+            "photos/a.png",
+            "m2/log",
+            "m1/notes",
+            "m1/var/notes",
+            "m1.env",
+            "images/logo.png",
+            "pki/my.key",
+            "m1.keys/disk.key.saved",
+        ];
         let own = [
             "m1/store/log/1",
             "m1/.new-1",
+            "m1.keys/disk.key.2",
+            "m1.keys/backup.key.10",
             "n1.keys/secrets.key",
             "n1/var/log/pods/a",
             "n1/node/local-path/pvc-1/a",
@@ -345,6 +368,19 @@ mod tests {
             foreign.iter().for_each(|file| assert!(dir.join(file).exists(), "{file}"));
             own.iter().for_each(|file| assert!(!dir.join(file).exists(), "{file}"));
         }
+    }
+
+    #[test]
+    fn a_removed_cluster_can_be_created_again() {
+        let top = tempfile::tempdir().unwrap();
+        let cluster = planned(top.path());
+        cluster_dir::write(&cluster).unwrap();
+        ["notes", "m1.keys/disk.key", "m1.keys/disk.key.2"].iter().for_each(|file| create(top.path(), file));
+
+        Contents::of("web", top.path()).unwrap().remove().unwrap();
+
+        assert_eq!(entries(top.path()).unwrap(), [top.path().join("notes")]);
+        check_unused("web", top.path()).and_then(|()| claim(&cluster)).unwrap();
     }
 
     #[test]

@@ -25,7 +25,7 @@ const STORE_ENTRIES: [&str; 11] = [
     "lineage",
 ];
 /// In `DATA_DIR/node`, besides the pods and local volumes.
-const NODE_ENTRIES: [&str; 14] = [
+const NODE_ENTRIES: [&str; 15] = [
     LINEAGE_FILE,
     "populated",
     "desired",
@@ -39,6 +39,7 @@ const NODE_ENTRIES: [&str; 14] = [
     "recycled",
     "static-pods-of-url",
     "static-pods-of-url.new",
+    "terminations",
     "thaw",
 ];
 /// In `DATA_DIR/node`: the images of local volumes that have a file system of their own, and their mount points.

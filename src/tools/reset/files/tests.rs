@@ -10,7 +10,7 @@ use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::symlink;
 use std::time::Duration;
 
-const OWN: [&str; 18] = [
+const OWN: [&str; 19] = [
     "etc/raftsman/pki/ca.key",
     "etc/raftsman/pki/.sa.key.new",
     "etc/raftsman/pki/disk.key",
@@ -27,6 +27,7 @@ const OWN: [&str; 18] = [
     "raftsman/log-store/0/stream.json",
     "raftsman/node/namespaces/u1/net",
     "raftsman/node/pods/u1/pod.json",
+    "raftsman/node/terminations/u1",
     "raftsman/store/log/manifest",
     "raftsman/store/lineage/lineage",
 ];
