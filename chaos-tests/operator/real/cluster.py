@@ -36,6 +36,12 @@ def copy(source: Path, target: Path) -> None:
     run("cp", "-ax", "--sparse=always", source, target)
 
 
+def copy_keys(source: Path, target: Path) -> None:
+    """Follows links: a master's `disk.key` and `backup.key` may lead into `DATA_DIR.keys`."""
+    remove(target)
+    run("cp", "-a", "--dereference", source, target)
+
+
 class Cluster:
     def __init__(self, name: str, work: Path) -> None:
         self.name = name
@@ -128,7 +134,7 @@ class Cluster:
         self.edit(host, "^dataDir: .*", f"dataDir: {self.data_dir(host)}")
 
         issued = self.work / f"{host}.issued"
-        copy(home / "pki", issued)
+        copy_keys(home / "pki", issued)
         for name in ("masters.json", "disk.key", "backup.key", "data-dir.json"):
             (issued / name).unlink(missing_ok=True)
 

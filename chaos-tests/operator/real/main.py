@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 import workloads
-from cluster import Cluster, copy, remove, run, wait_until
+from cluster import Cluster, copy, copy_keys, remove, run, wait_until
 from observer import Observer
 
 OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
@@ -98,7 +98,7 @@ class Steps:
 
     def snapshot(self, host: str) -> None:
         copy(self.cluster.disk(host), self.cluster.work / f"{host}.saved-disk")
-        copy(self.cluster.dir / host / "pki", self.cluster.work / f"{host}.saved-pki")
+        copy_keys(self.cluster.dir / host / "pki", self.cluster.work / f"{host}.saved-pki")
 
     def roll_back(self, host: str) -> None:
         copy(self.cluster.work / f"{host}.saved-disk", self.cluster.disk(host))
