@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::{Node, PersistentVolume, Pod};
 use parking_lot::RwLock;
 use raftsman_api::fencing::{
     ANNOTATION, FREEZE, FencingPolicy, RULES_ANNOTATION, Rules, WITNESSES_IN_USE_ANNOTATION, WaitReason,
-    fences_while_running, is_tied_to_node, storage_wait,
+    fences_while_running, has_grant, is_tied_to_node, storage_wait,
 };
 use raftsman_config::{HostConfig, Timing};
 use raftsman_node_objects::cache::ObjectCache;
@@ -98,7 +98,10 @@ impl NodeFencing {
 
     fn storage_wait(&self, pod: &Pod) -> Option<WaitReason> {
         let cache = self.cache.read();
-        storage_wait(pod, self.rules(&cache), |claim| bound_volume(&cache, pod, claim))
+        // A grant promises a fence for the pod's lifetime, so also in a sandbox that starts after the level has risen.
+        let rules = if has_grant(pod) { Rules::Level4 } else { self.rules(&cache) };
+
+        storage_wait(pod, rules, |claim| bound_volume(&cache, pod, claim))
     }
 
     /// Until a master says otherwise, the leader may be of 0.2.0, and release more pods.

@@ -149,4 +149,8 @@ fn local_volume_pod_is_not_fenced() {
     let annotations = json!({ "raftsman.io/failover-level": "5" });
     put("nodes", "", "n1", json!({ "metadata": { "name": "n1", "annotations": annotations } }));
     assert!(!fixture.fencing.fences(&pod));
+
+    let status = json!({ "conditions": [{ "type": raftsman_api::fencing::CONDITION, "status": "True" }] });
+    let granted = Pod { status: Some(serde_json::from_value(status).unwrap()), ..pod };
+    assert!(fixture.fencing.fences(&granted), "a leader would release it once it is annotated `freeze`");
 }
