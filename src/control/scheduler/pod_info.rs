@@ -50,6 +50,8 @@ pub struct PodInfo {
     pub requirements: Arc<Requirements>,
     /// `None` once the pod has a node.
     pub placement: Option<Arc<Placement>>,
+    /// The pod is kept on a lost node, but its owner has replaced it.
+    pub is_replaced: bool,
 }
 
 impl Deref for PodInfo {
@@ -103,7 +105,7 @@ pub struct Placement {
 
 impl PodInfo {
     pub fn new(object: &Object, requirements: Arc<Requirements>, placement: Option<Arc<Placement>>) -> Self {
-        Self { key: object.key.clone(), meta: object.meta.clone(), requirements, placement }
+        Self { key: object.key.clone(), meta: object.meta.clone(), requirements, placement, is_replaced: false }
     }
 
     pub fn for_pending(object: &Object, pod: &Pod) -> Self {
@@ -117,7 +119,7 @@ impl PodInfo {
 
     /// A copy that shares the metadata of a newer revision, so that the older one can be freed.
     pub fn with_metadata_of(&self, object: &Object) -> Self {
-        Self::new(object, self.requirements.clone(), self.placement.clone())
+        Self { is_replaced: self.is_replaced, ..Self::new(object, self.requirements.clone(), self.placement.clone()) }
     }
 
     /// The pod's ResourceClaims; empty once it has a node.
@@ -138,6 +140,7 @@ impl PodInfo {
         same_placement
             && self.meta.uid == newer.meta.uid
             && self.meta.deleting == newer.meta.deleting
+            && self.is_replaced == newer.is_replaced
             && self.meta.labels == newer.meta.labels
             && self.requirements == newer.requirements
     }

@@ -116,7 +116,7 @@ impl PodCount {
     }
 
     pub fn matches(&self, pod: &PodInfo, view: &View) -> bool {
-        let is_terminating = self.for_spreading && pod.meta.deleting;
+        let is_terminating = self.for_spreading && (pod.meta.deleting || pod.is_replaced);
         !is_terminating && !self.selects_nothing() && self.terms.iter().all(|term| term.selects(pod, view))
     }
 

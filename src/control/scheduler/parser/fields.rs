@@ -133,6 +133,11 @@ fn retain<T>(list: &mut Option<Vec<T>>, keep: impl FnMut(&T) -> bool) {
 }
 
 impl PodFields<'_> {
+    pub fn has_condition(&self, kind: &str) -> bool {
+        let mut conditions = self.status.iter().flat_map(|status| status.conditions.iter().flatten());
+        conditions.any(|condition| condition.kind.as_deref() == Some(kind))
+    }
+
     /// Drops the list items that scheduling ignores. They differ between siblings, like the name of the token volume.
     pub fn drop_ignored_items(&mut self) {
         if let Some(spec) = &mut self.spec {

@@ -7,7 +7,9 @@ use crate::pod_info::{Placement, PodInfo, Requirements};
 use fields::PodFields;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
+use raftsman_api::fencing::REPLACED_CONDITION;
 use raftsman_api::pod::is_terminal_phase;
+use raftsman_reconciler::PodSummary;
 use raftsman_state::Object;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -77,11 +79,15 @@ impl PodParser {
             return Ok(ParsedPod::Terminal);
         }
 
+        // Few pods have the condition, so the others are not parsed a second time.
+        let is_replaced = fields.has_condition(REPLACED_CONDITION) && PodSummary::of(object).is_replaced();
+
         fields.drop_ignored_items();
         if let Some(node) = fields.spec.as_mut().and_then(|spec| spec.node_name.take()).filter(|node| !node.is_empty())
         {
             fields.drop_placement();
-            return Ok(ParsedPod::Bound { info: self.pod_info(object, &fields, Stage::Bound)?, node });
+            let info = PodInfo { is_replaced, ..self.pod_info(object, &fields, Stage::Bound)? };
+            return Ok(ParsedPod::Bound { info, node });
         }
 
         let info = self.pod_info(object, &fields, Stage::Pending)?;

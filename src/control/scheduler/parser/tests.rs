@@ -1,5 +1,5 @@
 use super::*;
-use crate::testing::{merged, pod};
+use crate::testing::{app, in_zone, merged, outcome, pod};
 use proptest::prelude::*;
 use raftsman_reconciler::objects;
 use raftsman_reconciler::testing::Cluster;
@@ -109,5 +109,24 @@ fn unused_templates_are_evicted_and_used_ones_stay_shared() {
     }
     for (priority, info) in in_use.iter().enumerate() {
         assert!(Arc::ptr_eq(&parse(&mut parser, &with_priority(priority)).requirements, &info.requirements));
+    }
+}
+
+#[test]
+fn a_replaced_pod_does_not_count_in_its_replacements_spread() {
+    let cordoned = |name, zone| merged(in_zone(name, zone), &json!({"spec": {"unschedulable": true}}));
+    let spread = json!({
+        "maxSkew": 1, "topologyKey": "topology.kubernetes.io/zone", "whenUnsatisfiable": "DoNotSchedule",
+        "labelSelector": {"matchLabels": {"app": "web"}},
+    });
+    let new = json!({"metadata": {"labels": {"app": "web"}}, "spec": {"topologySpreadConstraints": [spread]}});
+
+    for (status, fits) in [("True", true), ("False", false)] {
+        let replaced = json!({"status": {"conditions": [{"type": REPLACED_CONDITION, "status": status}]}});
+        let nodes = [cordoned("n1", "a"), in_zone("n2", "a"), cordoned("n3", "b")];
+        let pods = [merged(app("lost", "web", "n1"), &replaced), app("a", "web", "n2"), app("b", "web", "n3")];
+
+        let result = outcome(nodes.into_iter().chain(pods).collect(), pod("new", new.clone()));
+        assert_eq!(result == "n2", fits, "{status}: {result}");
     }
 }
