@@ -35,11 +35,19 @@ impl Machines {
             return None;
         }
 
-        let last_response = self.heartbeats.last_seen(node).max(self.heartbeats.machine_seen(node));
-        let silent_since = last_response.unwrap_or_default().max(self.heartbeats.receiving_since(now.mono));
+        let silent_since = self.last_response(node).unwrap_or_default().max(self.heartbeats.receiving_since(now.mono));
         let left = self.grace_period().saturating_sub(now.mono.saturating_sub(silent_since));
 
         (!left.is_zero()).then_some(left)
+    }
+
+    /// Whether the machine has responded within the grace period. One that is not yet lost may never have.
+    pub fn responds(&self, node: &str, now: &Now) -> bool {
+        self.last_response(node).is_some_and(|at| now.mono.saturating_sub(at) < self.grace_period())
+    }
+
+    fn last_response(&self, node: &str) -> Option<Duration> {
+        self.heartbeats.last_seen(node).max(self.heartbeats.machine_seen(node))
     }
 
     /// How much later Kubernetes would notice a silent agent. Zero if the user has chosen the grace period.

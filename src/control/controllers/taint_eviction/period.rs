@@ -78,6 +78,11 @@ pub(super) fn for_toleration(
         let extension = if is_silent { machines.extra_grace_period() } else { Duration::ZERO };
         period.length = period.length.saturating_add(extension);
         period.recheck_in = Some(runs_for);
+
+        // While a new leader is still probing, the pod keeps the reason that it shows.
+        if !machines.responds(node_name, context.now) {
+            period.outcome.take_if(|outcome| matches!(outcome, Outcome::Waits(WaitReason::MachineRunning)));
+        }
     }
 
     Some(period)

@@ -187,6 +187,17 @@ fn a_machine_is_lost_after_a_grace_period_without_a_response() {
 }
 
 #[test]
+fn a_new_leader_does_not_claim_that_a_lost_machine_responds() {
+    let mut outage = Outage::new(&json!([{"name": "data", "hostPath": {"path": "/data"}}]));
+    outage.lose_node();
+    outage.advance(0);
+
+    outage.cluster.mono = std::time::Duration::ZERO;
+    assert_eq!(outage.advance(1), ["n1", "n2"]);
+    assert_eq!(outage.reason().as_deref(), Some("HostPath"));
+}
+
+#[test]
 fn the_condition_goes_when_the_agent_is_back() {
     let mut outage = Outage { responds: true, ..Outage::new(&json!([])) };
     outage.lose_node();
