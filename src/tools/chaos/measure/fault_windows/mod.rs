@@ -15,6 +15,9 @@ pub const POD_SETTLE_PERIOD: Duration = Duration::from_secs(15);
 /// A node whose agent is silent for longer may be declared lost.
 pub const NODE_SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The pods of a silent agent stay ready for this long, if their machine responds.
+const SILENT_AGENT_GRACE_PERIOD: Duration = Duration::from_secs(50);
+
 /// A leader whose disk hangs keeps leading for this long, and then gives up leadership and the virtual IP.
 const DISK_STALL_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -216,9 +219,23 @@ impl<'a> FaultWindows<'a> {
             let end = recovered_at(span);
             (hit && overlaps(at, until, span.started, end.saturating_add(POD_SETTLE_PERIOD)))
                 || (span.impact.pods
-                    && (overlaps(at, until, span.started, self.settled_at(span, span.injected))
+                    && (overlaps(at, until, span.started, self.settled_at(span, self.noticeable_at(span)))
                         || overlaps(at, until, end, self.settled_at(span, end))))
         })
+    }
+
+    /// When the masters can first know of a fault. Only its agent reports a container's, so they may have to wait for it.
+    fn noticeable_at(&self, own: &FaultSpan) -> Duration {
+        let reported_by = own.injected.saturating_add(POD_SETTLE_PERIOD);
+        let hides_it = |span: &&FaultSpan| {
+            own.impact.hosts.is_empty()
+                && span.impact.silent
+                && !span.targets.is_disjoint(&own.targets)
+                && overlaps(span.started, recovered_at(span), own.started, reported_by)
+        };
+        let end = |span: &FaultSpan| recovered_at(span).min(span.injected.saturating_add(SILENT_AGENT_GRACE_PERIOD));
+
+        self.faults().filter(hides_it).map(end).fold(own.injected, Duration::max)
     }
 
     /// When the masters must have reacted to a change at `from`. This is later if they were disrupted in the meantime.

@@ -260,3 +260,18 @@ fn an_endpoint_must_be_withdrawn_in_time() {
     let more = [lost, vec![span("m1", 112, 150)]].concat();
     assert!(excused(more, Stream::ClusterIp, "n2", 125).is_some());
 }
+
+#[test]
+fn a_dead_container_stays_an_endpoint_while_its_agent_is_silent() {
+    let at = |silent_node, at| {
+        let mut container = span("n1", 105, 106);
+        container.impact.hosts.clear();
+        let mut agent = span(silent_node, 100, 200);
+        agent.impact = FaultImpact { pods: false, silent: true, ..agent.impact };
+
+        excused(vec![agent, container], Stream::ClusterIp, "n3", at).is_some()
+    };
+
+    assert!(at("n1", 160) && !at("n1", 170));
+    assert!(!at("n2", 130), "another node's agent");
+}
