@@ -23,6 +23,8 @@ pub struct OwnedTables {
     pub(super) tables: TableSet,
     /// The table with the Service table's check of source addresses, on which the policies of all nodes rely.
     source_table: String,
+    /// The families in which pods have addresses.
+    pod_families: BTreeSet<IpFamily>,
     /// The families in which that table is known to exist.
     checked_families: BTreeSet<IpFamily>,
     pod_prefix: String,
@@ -44,6 +46,7 @@ impl OwnedTables {
         Ok(Self {
             tables: TableSet::new(&format!("{name}-policies-"), [handle()?, handle()?], guard),
             source_table: format!("{name}-sources"),
+            pod_families: BTreeSet::new(),
             checked_families: BTreeSet::new(),
             pod_prefix: pod_prefix.to_owned(),
             socket: handle()?,
@@ -60,10 +63,12 @@ impl OwnedTables {
         self.socket.as_fd().try_clone_to_owned()
     }
 
-    /// Keeps pods from opening connections from another's address, in the families of `ips`.
+    /// Keeps pods from opening connections from another's address, in the families of `ips` and of earlier calls.
     pub(super) fn check_sources(&mut self, ips: &[IpAddr]) -> Result<(), NetworkError> {
-        for family in ips.iter().copied().map(IpFamily::of) {
-            if self.checked_families.contains(&family) {
+        self.pod_families.extend(ips.iter().copied().map(IpFamily::of));
+
+        for family in IpFamily::BOTH {
+            if !self.pod_families.contains(&family) || self.checked_families.contains(&family) {
                 continue;
             }
 
@@ -88,6 +93,7 @@ impl OwnedTables {
 
     /// Deletes the tables.
     pub(super) fn teardown(&mut self) -> Result<(), NetworkError> {
+        self.pod_families.clear();
         self.checked_families.clear();
 
         for family in IpFamily::BOTH {

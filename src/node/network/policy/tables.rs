@@ -61,7 +61,7 @@ impl PolicyTables {
     pub fn verify(&mut self, is_modified: bool) -> Result<(), NetworkError> {
         let result = self.ordinary.verify(is_modified);
         // No other process can modify these.
-        self.with_owned(|owned| owned.tables.verify(false));
+        self.with_owned(|owned| owned.tables.verify(false).and(owned.check_sources(&[])));
         result
     }
 

@@ -406,3 +406,20 @@ async fn policies_outlive_the_resolver() {
     lab.hosts[0].restart().await;
     try_probe(&client.netns, &format!("{}:8080", web.ip)).unwrap_err();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_agent_that_cannot_inherit_the_owned_tables_rebuilds_them() {
+    let mut lab = Lab::new(1).await;
+    let _web = lab.pod(0, "web").await;
+
+    let socket = lab.hosts[0].resolver().directory.join("table-owner");
+    let hidden = socket.with_extension("hidden");
+    std::fs::rename(&socket, &hidden).unwrap();
+    lab.hosts[0].restart().await;
+    std::fs::rename(&hidden, &socket).unwrap();
+
+    // The old table is in the way until the resolver gets the new socket, which is the last step.
+    lab.hosts[0].configure_network().await;
+    lab.hosts[0].network.verify().await.unwrap();
+    assert!(nft(&lab.hosts[0]).is_none_or(|rules| rules.contains("table ip raftsman-owned-sources")));
+}
