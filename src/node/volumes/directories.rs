@@ -21,6 +21,8 @@ pub struct Directories {
     pub orphans: Mutex<Option<Orphans>>,
     /// UIDs of the pods that have a worker. A deleted pod keeps its worker until it has terminated.
     pub pods_with_worker: Mutex<BTreeSet<String>>,
+    /// UIDs of those pods that have a terminal phase, and whose containers have all exited.
+    pub finished_pods: Mutex<BTreeSet<String>>,
     /// The directories that pods may be writing to, each after its pod's UID.
     pub(crate) mounted: Mutex<BTreeSet<(String, PathBuf)>>,
     /// The names of the directories that were missing or emptied at the last attempt to mount them.

@@ -26,8 +26,7 @@ pub(crate) fn acquire(
     (claim, volume): (&PersistentVolumeClaim, &PersistentVolume),
     cache: &RwLock<ObjectCache>,
 ) -> Result<(), VolumeError> {
-    let mut modes = claim.spec.iter().flat_map(|spec| spec.access_modes.iter().flatten());
-    if modes.any(|mode| mode == "ReadWriteMany" || mode == "ReadOnlyMany") {
+    if is_shared(claim) {
         return Ok(());
     }
 
@@ -52,8 +51,21 @@ pub(crate) fn acquire(
     fs::write(&marker, "").map_err(failed)
 }
 
-/// Checks that the pod with this UID, which has a marker, is no orphan.
+/// Whether the claim allows many writers or none. `ReadOnlyMany` beside `ReadWriteOnce` still means one writer.
+fn is_shared(claim: &PersistentVolumeClaim) -> bool {
+    let modes = claim.spec.as_ref().and_then(|spec| spec.access_modes.as_deref()).unwrap_or_default();
+    let has = |wanted: &str| modes.iter().any(|mode| mode == wanted);
+
+    has("ReadWriteMany") || (has("ReadOnlyMany") && !has("ReadWriteOnce"))
+}
+
+/// Checks that the pod with this UID, which has a marker, is no orphan that can still write.
 fn check_holder(host: &VolumeHost, uid: &str, pod_dir: &Path, cache: &ObjectCache) -> Result<(), NotReady> {
+    // A finished orphan keeps its marker, because a pod is released only once masters have stored its terminal phase.
+    if host.directories.finished_pods.lock().contains(uid) {
+        return Ok(());
+    }
+
     let cached = cache.pods().find(|(_, pod)| pod.metadata.uid.as_deref() == Some(uid));
 
     match cached {
@@ -69,9 +81,10 @@ fn check_holder(host: &VolumeHost, uid: &str, pod_dir: &Path, cache: &ObjectCach
     }
 }
 
-/// The runtime writes this file when it creates the sandbox, and deletes it when it releases the pod.
+/// The runtime writes both files when it creates the sandbox, and deletes `resolv.conf` when it releases the pod. An
+/// interrupted creation leaves no record, so the runtime does not list that pod, and nothing would ever remove it.
 fn has_sandbox(pod_dir: &Path) -> bool {
-    pod_dir.join("resolv.conf").exists()
+    pod_dir.join("resolv.conf").exists() && pod_dir.join("pod.json").exists()
 }
 
 /// Names the storage instead of the object, because `raftsman orphans adopt` gives a directory a new PersistentVolume.

@@ -139,6 +139,7 @@ impl MainLoop {
         let Some(WorkerHandle { name, desired, .. }) = self.workers.remove(&uid) else { return };
         self.deferred.remove(&uid);
         self.context.volumes.directories.pods_with_worker.lock().remove(&uid);
+        self.context.volumes.directories.finished_pods.lock().remove(&uid);
         self.context.volumes.directories.wake();
         self.retry_deferred_resizes();
         if self.context.cache.read().is_static(&name) {

@@ -234,6 +234,7 @@ impl Worker {
         self.volumes.check_for_new_volumes(&mut self.state, pod);
         self.volumes.terminate_if_shut_down(&mut self.state, &step.desired, observed);
         self.apply_phase(step);
+        self.volumes.publish_finished(observed, || is_terminal(&status(&self.input(step))));
 
         self.devices.release_if_finished(pod, observed, || is_terminal(&status(&self.input(step)))).await;
     }

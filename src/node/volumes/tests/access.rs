@@ -229,7 +229,11 @@ fn an_emptied_directory_is_refused_unless_its_pod_emptied_it_or_the_loss_is_acce
 fn no_pod_starts_on_a_read_write_once_claim_that_an_orphan_holds() {
     let dir = tempfile::tempdir().unwrap();
     let pod_dir = |name: &str| dir.path().join("pods").join(name);
-    let create_sandbox = |name: &str| std::fs::write(pod_dir(name).join("resolv.conf"), "").unwrap();
+    let create_sandbox = |name: &str| {
+        for file in ["resolv.conf", "pod.json"] {
+            std::fs::write(pod_dir(name).join(file), "").unwrap();
+        }
+    };
 
     let cache = RwLock::default();
     let mut binding = binding();
@@ -237,10 +241,12 @@ fn no_pod_starts_on_a_read_write_once_claim_that_an_orphan_holds() {
     put(&cache, "persistentvolumes", &binding["volume"]);
 
     // Each call has a new `VolumeHost`, as after an agent restart.
+    let finished = RwLock::new(Vec::<String>::new());
     let start = |name: &str| {
         put(&cache, "pods", &json!({"metadata": {"namespace": "ns", "name": name, "uid": name}}));
         let credentials = IssuedCredentials::default();
         let host = host(dir.path());
+        host.directories.finished_pods.lock().extend(finished.read().iter().cloned());
         let result =
             set_up(&pod(named_claim()), &downward_info(), &pod_dir(name), &host, &cache, &credentials, &unfenced());
         result.map(drop).map_err(|error| error.to_string())
@@ -255,6 +261,14 @@ fn no_pod_starts_on_a_read_write_once_claim_that_an_orphan_holds() {
     assert!(start("new").unwrap_err().contains("the orphaned pod ns/orphan still uses it"));
     assert_eq!([start("orphan"), start("sibling")], [Ok(()), Ok(())], "pods that use it can restart");
 
+    finished.write().push("orphan".to_owned());
+    assert_eq!(start("successor"), Ok(()), "an orphan that has finished holds nothing");
+    finished.write().clear();
+
+    set(&mut binding, "claim.spec.accessModes", json!(["ReadWriteOnce", "ReadOnlyMany"]));
+    put(&cache, "persistentvolumeclaims", &binding["claim"]);
+    assert!(start("new").unwrap_err().contains("the orphaned pod ns/orphan still uses it"));
+
     set(&mut binding, "claim.spec.accessModes", json!(["ReadWriteMany"]));
     put(&cache, "persistentvolumeclaims", &binding["claim"]);
     assert_eq!(start("shared"), Ok(()));
@@ -265,6 +279,9 @@ fn no_pod_starts_on_a_read_write_once_claim_that_an_orphan_holds() {
     cache.write().freshness.orphaned_pods.clear();
     cache.write().delete("pods", &orphan);
     assert!(start("new").unwrap_err().contains("waiting for the removed pod with UID orphan"));
+
+    std::fs::remove_file(pod_dir("orphan").join("pod.json")).unwrap();
+    assert_eq!(start("other"), Ok(()), "a sandbox whose creation was interrupted holds nothing");
 
     std::fs::remove_dir_all(pod_dir("orphan")).unwrap();
     assert_eq!(start("new"), Ok(()));

@@ -30,7 +30,7 @@ use parking_lot::RwLock;
 use raftsman_node_monitoring::metrics::OperationMetrics;
 use raftsman_node_objects::cache::ObjectCache;
 use raftsman_node_volumes::{self as volumes, HostError, PodFencing, VolumeError, VolumeHost};
-use raftsman_runtime::interface::{PodStatus as ObservedPod, Pods};
+use raftsman_runtime::interface::{ContainerPhase, PodStatus as ObservedPod, Pods};
 use raftsman_util::panic_guard::try_catch_blocking;
 use setup::Setup;
 use std::collections::BTreeMap;
@@ -100,6 +100,20 @@ impl Volumes {
     /// Whether a CSI driver still has a volume mounted for the pod.
     pub fn has_csi_mounts(&self) -> bool {
         self.host.drivers.has_volumes(&self.handle.uid)
+    }
+
+    /// Lets other pods start on this pod's claims once it has finished, even if it is an orphan.
+    pub fn publish_finished(&self, observed: Option<&ObservedPod>, has_terminal_phase: impl FnOnce() -> bool) {
+        let containers = observed.map_or(&[][..], |observed| &observed.containers[..]);
+        let have_exited = containers.iter().all(|container| matches!(container.phase, ContainerPhase::Exited { .. }));
+        let is_finished = !containers.is_empty() && have_exited && has_terminal_phase();
+
+        let mut finished = self.host.directories.finished_pods.lock();
+        if is_finished {
+            finished.insert(self.handle.uid.clone());
+        } else {
+            finished.remove(&self.handle.uid);
+        }
     }
 
     /// Starts the setup in the background, unless it must wait for an object, a grant or devices.
