@@ -73,13 +73,15 @@ impl Connection {
         Ok(response)
     }
 
-    /// Call this when the response is complete. Returns the connection if it can carry another request.
-    pub fn recycle(self) -> Option<Self> {
+    /// Call this when the response is complete. Returns the connection and `slot` if it can carry another request.
+    pub fn recycle(self, slot: Option<Slot>) -> Option<(Self, Option<Slot>)> {
         if self.sender.is_ready() {
-            return (!self.is_http10).then_some(self);
+            return (!self.is_http10).then_some((self, slot));
         }
 
         // A backend that has responded early may still be reading. The task ends with the upload, or with the socket.
+        // The request no longer counts against its tenant, so the connection must.
+        self.set_idle_slot(slot);
         drop(self.task.detach());
         None
     }

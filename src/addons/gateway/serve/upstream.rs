@@ -103,9 +103,9 @@ impl PooledConnection {
     /// Returns the connection to the pool. Call this when the response is complete.
     pub fn release(self) {
         if let Channel::Http1(connection) = self.sender.channel
-            && let Some(connection) = connection.recycle()
             && let Some(idle) = self.endpoint.idle.get(self.worker)
             && let Some(slot) = self.endpoint.admit_idle()
+            && let Some((connection, slot)) = connection.recycle(slot)
         {
             idle.http1.put(connection, slot);
         }

@@ -1,5 +1,6 @@
 //! The life cycle of HTTP/1 connections to backends.
 
+use crate::plan::testing::TENANT;
 use crate::serve::Proxy;
 use crate::serve::testing::{CATCH_ALL_INGRESS, FakePod, start_proxy};
 use std::sync::Arc;
@@ -36,9 +37,13 @@ impl Peer {
 
 /// Returns the proxy, the client, and the backend, which has read the head of the request.
 async fn start_exchange(request: &str) -> (Proxy, Peer, Peer) {
+    start_exchange_with(CATCH_ALL_INGRESS, request).await
+}
+
+async fn start_exchange_with(objects: &str, request: &str) -> (Proxy, Peer, Peer) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let pod = FakePod { address: listener.local_addr().unwrap(), requests: Arc::default() };
-    let proxy = start_proxy(CATCH_ALL_INGRESS, &[&pod]);
+    let proxy = start_proxy(objects, &[&pod]);
 
     let mut client = Peer(TcpStream::connect(proxy.listener_configs[0].address).await.unwrap());
     client.write(request).await;
@@ -96,6 +101,22 @@ async fn upload_that_outlasts_the_response_ends_when_the_backend_closes() {
     assert_eq!(backend.read_byte().await, None);
 
     drop(client);
+    proxy.stop(Duration::from_secs(5)).await;
+}
+
+#[tokio::test]
+async fn upload_that_outlasts_the_response_counts_against_its_tenant() {
+    let objects = format!("{}{CATCH_ALL_INGRESS}", TENANT.replace("shop", "default"));
+    let (proxy, mut client, mut backend) = start_exchange_with(&objects, CHUNKED_POST).await;
+    let share = proxy.shared.routing().idle_share("default").unwrap();
+    let take_all = || std::iter::from_fn(|| share.acquire()).collect::<Vec<_>>();
+    let limit = take_all().len();
+
+    backend.write(RESPONSE).await;
+    client.read_until("done").await;
+    assert_eq!(take_all().len(), limit - 1);
+
+    drop((client, backend));
     proxy.stop(Duration::from_secs(5)).await;
 }
 
