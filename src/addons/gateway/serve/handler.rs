@@ -89,6 +89,7 @@ pub async fn handle_request(
         None => cleaned.clone(),
     };
 
+    let is_http2 = request.version() == Version::HTTP_2;
     let exchange = Exchange { worker: &worker, client: &client, active: &active, route, decision };
     let mut response = if let Some((status, message)) = decision.and_then(|decision| decision.response) {
         local_response(&mut guard, status, message)
@@ -111,6 +112,9 @@ pub async fn handle_request(
 
     if let Some(decision) = decision {
         decision.finish(&mut response);
+    }
+    if is_http2 {
+        headers::unshare_values(response.headers_mut());
     }
     Ok(response)
 }

@@ -131,6 +131,17 @@ pub fn strip_hop_by_hop(headers: &mut HeaderMap) {
     remove_matching(headers, is_hop_by_hop);
 }
 
+/// Gives each value its own memory. One from an HTTP/1 backend shares that connection's whole read buffer, which the
+/// compression table of an HTTP/2 client would keep allocated.
+pub fn unshare_values(headers: &mut HeaderMap) {
+    for value in headers.values_mut() {
+        if let Ok(mut copy) = HeaderValue::from_bytes(value.as_bytes()) {
+            copy.set_sensitive(value.is_sensitive());
+            *value = copy;
+        }
+    }
+}
+
 fn is_hop_by_hop(name: &HeaderName) -> bool {
     matches!(name.as_str(), "connection" | "keep-alive" | "proxy-connection" | "transfer-encoding" | "upgrade")
 }
@@ -352,5 +363,18 @@ mod tests {
         assert_eq!(with(Some("/z"), HttpVersion::Http1), "/z?y=1");
         assert_eq!(with(Some("/z?w=2"), HttpVersion::Http1), "/z?w=2&y=1");
         assert_eq!(with(Some("/z"), HttpVersion::Http2), "http://a.com/z?y=1");
+    }
+
+    #[test]
+    fn unshared_values_release_the_read_buffer() {
+        let buffer = bytes::Bytes::from(b"server: a".to_vec());
+        let mut headers = HeaderMap::new();
+        headers.insert(header::SERVER, HeaderValue::from_maybe_shared(buffer.slice(8..)).unwrap());
+        assert!(!buffer.is_unique());
+
+        unshare_values(&mut headers);
+
+        assert!(buffer.is_unique());
+        assert_eq!(headers[header::SERVER], "a");
     }
 }
