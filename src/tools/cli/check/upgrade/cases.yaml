@@ -84,7 +84,10 @@ cases:
   - kind: Pod
     metadata: { namespace: a, name: p, ownerReferences: [{ apiVersion: example.com/v1, kind: Database, name: db, uid: o, controller: true }] }
     spec: *invalid
-  report: ["unknown  Database a/db: what its operator", "unknown  Pod a/p: its next pod is rejected"]
+  report:
+  - "unknown  Database a/db: what its operator"
+  - "unknown  Database a/db: its pods wait for a lost node"
+  - "unknown  Pod a/p: its next pod is rejected"
 
 - name: preemption policy
   objects:
@@ -365,6 +368,99 @@ cases:
   - { kind: PersistentVolume, metadata: { name: four }, spec: { nfs: *export, mountOptions: [nfsvers=4.1] } }
   - { kind: Pod, metadata: { namespace: a, name: inline }, spec: { <<: *valid, volumes: [{ name: v, nfs: *export }] } }
   report: ["unknown  PersistentVolume any", "unknown  Pod a/inline"]
+
+- name: routes and policies that the gateway rejects
+  objects:
+  - kind: HTTPRoute
+    metadata: { namespace: a, name: match }
+    status:
+      parents:
+      - &rejecting
+        controllerName: raftsman.io/gateway
+        conditions:
+        - type: PartiallyInvalid
+          reason: UnsupportedValue
+          message: "spec.rules[0]: unsupported filter ExtensionRef; spec.rules[1]: unsupported path type Glob"
+      - *rejecting
+  - { kind: GRPCRoute, metadata: { namespace: a, name: match }, status: { parents: [*rejecting] } }
+  - { kind: HTTPRoute, metadata: { namespace: a, name: foreign }, status: { parents: [{ <<: *rejecting, controllerName: example.com/other }] } }
+  - kind: HTTPRoute
+    metadata: { namespace: a, name: filter }
+    status:
+      parents:
+      - controllerName: raftsman.io/gateway
+        conditions: [{ type: Accepted, reason: UnsupportedValue, message: "spec.rules[0]: unsupported filter ExtensionRef" }]
+  - kind: BackendTLSPolicy
+    metadata: { namespace: a, name: tls }
+    status: { ancestors: [{ controllerName: raftsman.io/gateway, conditions: [{ type: Accepted, reason: TargetNotFound }] }] }
+  report: ["FINDING  HTTPRoute a/match: all requests", "FINDING  GRPCRoute a/match", "FINDING  BackendTLSPolicy a/tls"]
+
+- name: Ingress paths that the gateway rejects
+  objects:
+  - &rejected-path
+    kind: Event
+    involvedObject: { kind: Ingress, namespace: a, name: path }
+    reason: PathRegexRejected
+    message: Some paths cannot be used as regular expressions, so they are matched literally and not rewritten.
+  - *rejected-path
+  - kind: Event
+    involvedObject: { kind: Ingress, namespace: a, name: restricted }
+    reason: PathRegexRejected
+    message: Some paths cannot be used as regular expressions, so all requests that start with their literal prefix get 403
+  - { kind: Event, involvedObject: { kind: Ingress, namespace: a, name: rewrite }, reason: AnnotationInvalid, message: "rewrite-target: invalid" }
+  - { kind: Event, involvedObject: { kind: Ingress, namespace: a, name: limit }, reason: AnnotationInvalid, message: "limit-rps: invalid" }
+  report: ["unknown  Ingress a/path", "unknown  Ingress a/rewrite"]
+
+- name: workloads that no longer fail over early
+  objects:
+  - { kind: Deployment, metadata: { namespace: a, name: web, uid: d }, spec: *valid-set }
+  - { kind: ReplicaSet, metadata: { namespace: a, name: web-1, uid: r, ownerReferences: *of-deployment }, spec: *valid-set }
+  - kind: Pod
+    metadata: { namespace: a, name: p1, ownerReferences: *of-replica-set }
+    spec: &host-path { <<: *valid, volumes: [{ name: v, hostPath: { path: /data } }] }
+  - { kind: Pod, metadata: { namespace: a, name: p2, ownerReferences: *of-replica-set }, spec: *host-path }
+  - kind: Pod
+    metadata: { namespace: a, name: p3, ownerReferences: *of-replica-set, annotations: { cluster-autoscaler.kubernetes.io/safe-to-evict: "false" } }
+    spec: *valid
+  - kind: Pod
+    metadata: { namespace: a, name: db-0, ownerReferences: *of-stateful-set }
+    spec: &empty-dir { <<: *valid, volumes: [{ name: v, emptyDir: {} }] }
+  - kind: PersistentVolume
+    metadata: { name: path }
+    spec: { hostPath: { path: /data }, claimRef: { namespace: b, name: data } }
+    status: { phase: Bound }
+  - kind: Pod
+    metadata: { namespace: b, name: db-0, ownerReferences: *of-stateful-set }
+    spec: { <<: *valid, volumes: [{ name: v, persistentVolumeClaim: { claimName: data } }] }
+  report:
+  - "unknown  Deployment a/web: its pods wait for a lost node as in Kubernetes, instead of failing over early (HostPath)"
+  - "unknown  Deployment a/web: its pods wait for a lost node as in Kubernetes, instead of failing over early (NotSafeToEvict)"
+  - "unknown  StatefulSet a/db: its pods wait for a lost node as in Kubernetes, instead of failing over early (ScratchVolume)"
+  - "unknown  StatefulSet b/db: its pods wait for a lost node as in Kubernetes, instead of failing over early (HostPath)"
+
+- name: pods that still fail over, or never did
+  objects:
+  - { kind: Pod, metadata: { namespace: a, name: scratch, ownerReferences: *of-replica-set }, spec: *empty-dir }
+  - kind: Pod
+    metadata: { namespace: a, name: opts-in, ownerReferences: *of-replica-set, annotations: { raftsman.io/fencing: freeze } }
+    spec: *host-path
+  - { kind: Pod, metadata: { namespace: a, name: bare }, spec: *host-path }
+  report: []
+
+- name: probes whose command is expanded
+  objects:
+  - kind: Pod
+    metadata: { namespace: a, name: p }
+    spec:
+      containers:
+      - name: c
+        env: [{ name: PORT, value: "1" }]
+        startupProbe: { exec: { command: [sh, -c, "ping $(hostname) $PORT"] } }
+        livenessProbe: { exec: { command: [sh, -c, "kill -0 $$"] } }
+        readinessProbe: { exec: { command: [ping, "$(hostname):$(PORT)"] } }
+  report:
+  - "unknown  Pod a/p: container c runs another command as its livenessProbe"
+  - "unknown  Pod a/p: container c runs another command as its readinessProbe"
 
 - name: a tenant cannot forge a line
   objects:

@@ -4,9 +4,11 @@ mod app_armor;
 mod backup_directory;
 mod block_volumes;
 mod crd_nulls;
+mod early_failover;
 mod failed_reads;
 mod federation_members;
 mod gateway_hosts;
+mod gateway_rejections;
 mod gateway_role;
 mod huge_pages;
 mod image_user;
@@ -17,6 +19,7 @@ mod operators;
 mod outside_the_api;
 mod policy_nulls;
 mod preemption_policy;
+mod probe_commands;
 mod request_metrics;
 mod scale_to_zero;
 mod silent_hosts;
@@ -35,9 +38,11 @@ const ALL: &[Rule] = &[
     backup_directory::RULE,
     block_volumes::RULE,
     crd_nulls::RULE,
+    early_failover::RULE,
     failed_reads::RULE,
     federation_members::RULE,
     gateway_hosts::RULE,
+    gateway_rejections::RULE,
     gateway_role::RULE,
     huge_pages::RULE,
     image_user::RULE,
@@ -48,6 +53,7 @@ const ALL: &[Rule] = &[
     outside_the_api::RULE,
     policy_nulls::RULE,
     preemption_policy::RULE,
+    probe_commands::RULE,
     request_metrics::RULE,
     scale_to_zero::RULE,
     silent_hosts::RULE,

@@ -7,7 +7,7 @@ use crate::check::upgrade::snapshot::Snapshot;
 pub(super) const RULE: Rule = Rule { reads: &[], judge };
 
 /// The subject, what changes for it, and the remedy.
-const CHANGES: [(&str, &str, &str); 7] = [
+const CHANGES: [(&str, &str, &str); 10] = [
     (
         "clients' scripts",
         "the items of a list have no `kind` and `apiVersion`, also for a request without `User-Agent`",
@@ -15,6 +15,17 @@ const CHANGES: [(&str, &str, &str); 7] = [
     ),
     ("clients' scripts", "`f` is rejected as the value of a boolean query parameter", "Write `false`."),
     ("clients' scripts", "`raftsman chaos` has no --patience", "Write --probe-timeout."),
+    (
+        "clients' scripts",
+        "without a terminal, `deploy` refuses to drop an add-on or the gateway, `host remove` and `host replace` to delete local volumes, and `chaos` to run `pod-kill` without targets or host faults through --via",
+        "Pass --yes, or give `pod-kill` targets.",
+    ),
+    (
+        "clients' scripts",
+        "`raftsman chaos` exits with 3 if a fault that was named never ran",
+        "Give the run more time with --for, or do not name that fault.",
+    ),
+    ("proxy settings", "ALL_PROXY is not read", "Set HTTPS_PROXY and HTTP_PROXY."),
     (
         "copies of the CLI",
         "`describe secrets` of a release older than 0.2.0 prints the values",
