@@ -122,3 +122,12 @@ pub(crate) fn reserve(bytes: usize) -> Result<Option<Reservation>, Status> {
 pub(crate) fn counted<F: Future>(session: F) -> impl Future<Output = F::Output> {
     PERMIT.scope(current(), session)
 }
+
+/// Runs `work` as part of a tenant's stream, which is counted for as long as the permit exists.
+#[cfg(test)]
+pub(crate) fn in_tenant_stream<T>(work: impl FnOnce() -> T) -> (T, std::sync::Weak<Permit>) {
+    let permit = Shares::default().admit("tenant", RequestKind::Stream).unwrap();
+    let weak = Arc::downgrade(&permit);
+
+    (PERMIT.sync_scope(Some(permit), work), weak)
+}

@@ -26,7 +26,8 @@ pub(super) fn websocket_tunnel(socket: Socket) -> DuplexStream {
     let (mut to_client, mut from_client) = socket.split();
     let (mut outgoing, mut incoming) = tokio::io::split(socket_end);
 
-    task::spawn(async move {
+    // Closing can outlast the session by hours.
+    task::spawn(crate::shares::counted(async move {
         let reading = async {
             let mut messages = std::pin::pin!(websocket::data_messages(&mut from_client));
             while let Some(bytes) = messages.try_next().await? {
@@ -56,7 +57,7 @@ pub(super) fn websocket_tunnel(socket: Socket) -> DuplexStream {
         if let Some(frame) = frame {
             websocket::close(to_client, from_client, frame).await;
         }
-    });
+    }));
 
     spdy_end
 }

@@ -95,7 +95,8 @@ pub(in super::super) fn open(io: impl AsyncRead + AsyncWrite + Send + 'static) -
     let (opened, streams) = mpsc::channel(QUEUE_CAPACITY);
     let connection = SpdyConnection { streams, failure: Failure::default() };
 
-    task::spawn(write_frames(to, outgoing));
+    // Either task can outlast the session for as long as the client likes.
+    task::spawn(shares::counted(write_frames(to, outgoing)));
 
     let failure = connection.failure();
     let mut demultiplexer = Demultiplexer {
@@ -107,7 +108,7 @@ pub(in super::super) fn open(io: impl AsyncRead + AsyncWrite + Send + 'static) -
         inputs: HashMap::new(),
         resets: HashMap::new(),
     };
-    task::spawn(async move {
+    task::spawn(shares::counted(async move {
         let Err(error) = demultiplexer.run(&mut from).await else { return };
 
         let _ = failure.0.set(error);
@@ -115,7 +116,7 @@ pub(in super::super) fn open(io: impl AsyncRead + AsyncWrite + Send + 'static) -
 
         // The client may read the report of the error only once it has finished writing.
         let _ = tokio::io::copy(&mut from, &mut tokio::io::sink()).await;
-    });
+    }));
 
     connection
 }

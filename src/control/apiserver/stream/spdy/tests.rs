@@ -99,6 +99,19 @@ async fn an_invalid_frame_is_known_by_the_time_that_input_ends() {
 }
 
 #[tokio::test]
+async fn a_failed_connection_counts_for_its_tenant_while_the_client_keeps_it_open() {
+    let (mut client, server) = tokio::io::duplex(64 * 1024);
+    let (mut connection, permit) = crate::shares::in_tenant_stream(|| open(server));
+
+    client.write_all(&[0x80, 3, 0, 1, 0, 0xff, 0xff, 0xff]).await.unwrap();
+    assert!(connection.accept().await.is_none());
+    drop(connection);
+    client.read_to_end(&mut Vec::new()).await.unwrap();
+
+    assert!(permit.upgrade().is_some());
+}
+
+#[tokio::test]
 async fn a_reset_after_the_end_of_input_stops_the_output() {
     let (mut client, _connection, stream) = connection_with_stream().await;
 
