@@ -12,10 +12,12 @@ use crate::steps::concurrent::concurrently;
 use crate::steps::output_watcher::OutputWatcher;
 use crate::steps::pod;
 use anyhow::{Context, Result, ensure};
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use raftsman_util::splitmix::SplitMix64;
 use serde_json::{Value, json};
 use std::io::Read as _;
 use std::net::{Shutdown, TcpStream};
+use std::os::fd::AsFd as _;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use transfer::Transfer;
@@ -137,7 +139,11 @@ fn stall(mut command: Command) -> Result<Background> {
     let endless = std::fs::File::open("/dev/zero")?;
     let mut client = Background(command.stdin(endless).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?);
 
-    client.0.stdout.as_mut().context("no output")?.read_exact(&mut [0]).with_context(|| format!("{command:?}"))?;
+    let stdout = client.0.stdout.as_mut().context("no output")?;
+    let ready = poll(&mut [PollFd::new(stdout.as_fd(), PollFlags::POLLIN)], PollTimeout::try_from(TIMEOUT)?)?;
+    ensure!(ready > 0, "{command:?} printed nothing next to the stalled streams");
+    stdout.read_exact(&mut [0]).with_context(|| format!("{command:?}"))?;
+
     Ok(client)
 }
 
