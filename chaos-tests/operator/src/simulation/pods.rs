@@ -35,6 +35,11 @@ fn build(workload: Workload, grant_status: &str) -> Pod {
     let status = json!({ "hostIP": HOST_ADDRESS, "startTime": "2020-01-01T00:00:00Z", "conditions": [grant] });
     let mut pod = json!({ "metadata": { "ownerReferences": [owner] }, "spec": { "containers": [] }, "status": status });
 
+    // On real hosts, pods record their runs in a shared directory. This stands for it: it outlives the pod, but unlike a
+    // `hostPath` it does not keep the pod from failing over.
+    let ticks = json!({ "server": "nfs.invalid", "path": "/ticks", "readOnly": true });
+    pod["spec"]["volumes"] = json!([{ "name": "ticks", "nfs": ticks }]);
+
     match workload {
         Workload::Pinned => pod["spec"]["nodeSelector"] = json!({ "kubernetes.io/hostname": "first" }),
         Workload::Local => {

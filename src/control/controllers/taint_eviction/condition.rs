@@ -29,7 +29,10 @@ pub(super) fn show(context: &PodContext<'_>, outcome: &Outcome, period: Duration
             let message = "the pod has a replacement, but keeps its volumes in case its node returns";
             let event = format!("The pod is replaced, and is deleted unless its node returns within {seconds} s");
 
-            (set(context, "True", "NodeLost", message), objects::normal_event(object, TypeMeta::POD, "Replaced", event))
+            (
+                update(context, "True", "NodeLost", message),
+                objects::normal_event(object, TypeMeta::POD, "Replaced", event),
+            )
         }
         Outcome::Waits(reason) => {
             let event = format!("The pod waits up to {seconds} s for its node: {reason}");
@@ -40,7 +43,7 @@ pub(super) fn show(context: &PodContext<'_>, outcome: &Outcome, period: Duration
                 return if is_new_outage(context) { vec![event] } else { Vec::new() };
             }
 
-            (set(context, "False", reason.name(), &reason.to_string()), event)
+            (update(context, "False", reason.name(), &reason.to_string()), event)
         }
     };
 
@@ -70,7 +73,7 @@ pub(super) fn plan_return(context: &PodContext<'_>, plan: &mut Plan) {
 
             if pod.ready || ready_for >= RETURN_TIMEOUT {
                 let message = "the pod's node is back, so its replacement is removed";
-                plan.chain(set(context, "False", RETURNED_REASON, message).into_iter().collect());
+                plan.chain(update(context, "False", RETURNED_REASON, message).into_iter().collect());
             } else {
                 plan.requeue(RETURN_TIMEOUT - ready_for);
             }
@@ -80,7 +83,7 @@ pub(super) fn plan_return(context: &PodContext<'_>, plan: &mut Plan) {
 }
 
 /// `None` if the pod has this condition already.
-fn set(context: &PodContext<'_>, status: &str, reason: &str, message: &str) -> Option<Action> {
+fn update(context: &PodContext<'_>, status: &str, reason: &str, message: &str) -> Option<Action> {
     let condition = PodCondition {
         type_: REPLACED_CONDITION.to_owned(),
         status: status.to_owned(),
