@@ -3,7 +3,6 @@
 use super::Rule;
 use crate::check::upgrade::report::{Entry, Problem};
 use crate::check::upgrade::snapshot::Snapshot;
-use raftsman_apimachinery::value::At;
 use serde_json::Value;
 
 pub(super) const RULE: Rule = Rule { reads: &[], judge };
@@ -16,7 +15,7 @@ fn judge(snapshot: &Snapshot) -> Vec<Entry> {
 
     for (master, config) in &snapshot.master_configs {
         let problem = match config {
-            Ok(config) if is_unprotected(config.at("backup")) => {
+            Ok(config) if is_unprotected(&config["backup"]) => {
                 Problem::finding("writes unencrypted backups to `backup.dir`, and would not start", REMEDY)
             }
             Ok(_) => continue,
