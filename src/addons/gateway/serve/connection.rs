@@ -32,8 +32,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 const CLOSE_GRACE_PERIOD: Duration = Duration::from_secs(5);
 /// Per HTTP/2 connection. ingress-nginx allows 128.
 const MAX_CONCURRENT_STREAMS: u32 = 256;
-/// How much of an HTTP/2 upload is buffered for a backend that does not read.
-const STREAM_WINDOW_BYTES: u32 = 1 << 20;
+/// How much of an HTTP/2 upload is buffered for a backend that does not read. nginx buffers 64 KiB.
+const STREAM_WINDOW_BYTES: u32 = 256 << 10;
 /// How many such uploads it takes to stall a client's others. A window for every stream would let one client fill the
 /// gateway's memory.
 const STALLED_UPLOADS: u32 = 16;
