@@ -11,16 +11,42 @@ use crate::pods::{id_ranges, oci, spec_files};
 use crate::supervisor::protocol::{Reply, Request, StartExec};
 use bytes::Bytes;
 use libcontainer::oci_spec::runtime::Process;
+use parking_lot::Mutex;
 use raftsman_sys as sys;
 use raftsman_util::task::SpawnBoxed;
+use std::collections::HashMap;
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::sync::Arc;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 
 /// Ctrl-D, which signals EOF on a terminal.
 const END_OF_TRANSMISSION: &[u8] = b"\x04";
+
+const MAX_STDIN_SESSIONS: usize = 32;
+
+/// Limits the attach sessions with stdin of each container. Such a session outlives its client in order to deliver its
+/// input, so they would pile up at a container that does not read.
+#[derive(Default)]
+pub(crate) struct StdinSlots(Mutex<HashMap<String, Arc<Semaphore>>>);
+
+impl StdinSlots {
+    fn take(&self, uid: &str, container_id: &str, context: &str) -> Result<OwnedSemaphorePermit, RuntimeError> {
+        let mut containers = self.0.lock();
+        containers.retain(|_, slots| Arc::strong_count(slots) > 1);
+
+        let key = format!("{uid}/{container_id}");
+        let slots = containers.entry(key).or_insert_with(|| Arc::new(Semaphore::new(MAX_STDIN_SESSIONS)));
+
+        Arc::clone(slots).try_acquire_owned().map_err(|_| {
+            RuntimeError::Transient(format!(
+                "{context}: it already has {MAX_STDIN_SESSIONS} sessions with stdin, which can outlast their clients; \
+                 attach without stdin, or wait until the container reads its input or restarts"
+            ))
+        })
+    }
+}
 
 /// The tasks that copy a process's output.
 struct OutputTasks {
@@ -224,6 +250,7 @@ pub(crate) async fn attach(inner: &Arc<Inner>, uid: &str, name: &str, io: Attach
 
     let AttachIo { stdin, stdout, stderr, mut resize } = io;
     let stdin = stdin.filter(|_| running.record.spec.stdin || running.record.spec.tty);
+    let _slot = if stdin.is_some() { Some(inner.stdin_slots.take(uid, &running.record.id, &context)?) } else { None };
     let stderr = stderr.filter(|_| !running.record.spec.tty);
     // With piped input, the supervisor ends the session at EOF. Returning earlier would lose input that it has not read
     // yet.
@@ -285,4 +312,27 @@ pub(crate) async fn attach(inner: &Arc<Inner>, uid: &str, name: &str, io: Attach
 
     output.finish().await;
     result
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_container_refuses_sessions_with_stdin_above_its_limit() {
+        let slots = StdinSlots::default();
+        let take = |uid: &str| slots.take(uid, "main", "attach");
+        let mut sessions: Vec<_> = (0..MAX_STDIN_SESSIONS).map(|_| take("a").unwrap()).collect();
+
+        let error = take("a").unwrap_err().to_string();
+        assert!(error.starts_with("attach: it already has 32 sessions with stdin"), "{error}");
+        assert!(take("b").is_ok(), "other containers are not affected");
+
+        drop(sessions.pop());
+        assert!(take("a").is_ok());
+
+        drop(sessions);
+        assert!(take("b").is_ok());
+        assert_eq!(slots.0.lock().len(), 1, "a container without sessions is forgotten");
+    }
 }

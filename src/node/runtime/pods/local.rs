@@ -9,6 +9,7 @@ use crate::interface::{
 use crate::pods::client::{self, RequestError};
 use crate::pods::config::{PodsConfig, is_overlay_safe, is_safe_name};
 use crate::pods::deleted_files::Scan;
+use crate::pods::exec::StdinSlots;
 use crate::pods::nursery::Nursery;
 use crate::pods::pipes::Pipes;
 use crate::pods::status::StoredContainer;
@@ -54,6 +55,7 @@ pub(crate) struct Inner {
     pub lease: LeasePage,
     pub monitors: Mutex<HashMap<String, AbortHandle>>,
     pub pipes: Pipes,
+    pub stdin_slots: StdinSlots,
     pub nursery: Nursery,
     /// Held from choosing a pod's ID range until it is recorded.
     pub id_allocation: Mutex<()>,
@@ -177,6 +179,7 @@ impl LocalPods {
             lease,
             monitors: Mutex::default(),
             pipes: Pipes::default(),
+            stdin_slots: StdinSlots::default(),
             nursery: Nursery::default(),
             id_allocation: Mutex::default(),
             has_specs_in_memory: AtomicBool::new(false),
