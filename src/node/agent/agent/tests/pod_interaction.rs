@@ -1,6 +1,6 @@
 //! Interactions between pods, and between the containers of one pod.
 
-use crate::agent::tests::{Fixture, TEST_TIMEOUT, pod, put_nodes};
+use crate::agent::tests::{Fixture, TEST_TIMEOUT, deleting, pod, put_nodes};
 use crate::testing::Received;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -59,6 +59,54 @@ async fn next_container_waits_for_post_start_hook() {
     let status = fixture.wait_for_phase("p1", "Running").await;
     assert_eq!(status["containerStatuses"][1]["ready"], true, "{status}");
     assert_eq!(pods.start_count(), 2);
+
+    agent.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pod_is_deleted_while_its_post_start_hook_hangs() {
+    let mut fixture = Fixture::new();
+    let master = fixture.start_master().await;
+    put_nodes(&master);
+    let agent = fixture.start_agent(&[&master]);
+
+    let pods = Arc::clone(&fixture.pods);
+    let _hanging = pods.exec_gate.lock().await;
+    let desired = pod("p1", json!({"lifecycle": {"postStart": {"exec": {"command": ["hook"]}}}}));
+    master.put("pods", "default", "p1", desired.clone());
+    fixture.wait_for(event("Started")).await;
+
+    master.put("pods", "default", "p1", deleting(desired));
+    fixture.wait_for(|received| matches!(received, Received::Gone(uid) if uid == "p1").then_some(())).await;
+    assert!(pods.pods.lock().is_empty());
+
+    agent.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pod_is_evicted_while_its_post_start_hook_hangs() {
+    let mut fixture = Fixture::new();
+    let master = fixture.start_master().await;
+    put_nodes(&master);
+
+    let mut desired = pod("p1", json!({"volumeMounts": [{"name": "scratch", "mountPath": "/scratch"}]}));
+    desired["spec"]["containers"][0]["lifecycle"] = json!({"postStart": {"exec": {"command": ["hook"]}}});
+    desired["spec"]["volumes"] = json!([{"name": "scratch", "emptyDir": {"sizeLimit": "16Ki"}}]);
+    let dir = raftsman_runtime::interface::Pods::pod_dir(&*fixture.pods, "p1").join("volumes/scratch");
+    std::fs::create_dir_all(&dir).unwrap();
+
+    let pods = Arc::clone(&fixture.pods);
+    let _hanging = pods.exec_gate.lock().await;
+    let agent = fixture.start_agent(&[&master]);
+    master.put("pods", "default", "p1", desired);
+    fixture.wait_for(event("Started")).await;
+
+    std::fs::write(dir.join("file"), vec![1; 64 << 10]).unwrap();
+    let mut status = fixture.wait_for_phase("p1", "Failed").await;
+    assert_eq!(status["reason"], "Evicted");
+    while !status["containerStatuses"][0]["state"]["terminated"].is_object() {
+        status = fixture.wait_for_phase("p1", "Failed").await;
+    }
 
     agent.stop().await;
 }

@@ -435,6 +435,23 @@ fn frozen_pod_is_not_stopped_and_frozen_orphan_is_removed_without_thawing() {
 }
 
 #[test]
+fn fencing_does_not_wait_for_post_start_hook() {
+    let mut observed = sandbox(vec![running("c", 0, 0)]);
+    observed.fence = Some(FenceStatus { epoch: 0, frozen: true, ..FenceStatus::default() });
+    let pod = simple_pod("Always");
+    let mut state = prepared(&["c"]);
+    state.container_mut("c").pending_post_start = Some(0);
+
+    let fence = FenceState { fenced: true, lease_epoch: Some(3), synced_epoch: 3 };
+    let mut frozen = PlanInput { fence, ..input(&pod, Some(&observed), &state, 0) };
+    assert_eq!(summarize(&plan(&frozen)), ["ask 3"]);
+
+    frozen.fence.synced_epoch = 2;
+    frozen.orphan = true;
+    assert_eq!(summarize(&plan(&frozen)), ["remove"]);
+}
+
+#[test]
 fn init_containers_rerun_in_new_sandbox() {
     let build = |policy: &str| {
         pod(json!({"restartPolicy": policy, "initContainers": [
