@@ -165,9 +165,15 @@ impl NodeInput<'_> {
         self.send(Input::StdinClosed(true)).await.ok()?;
         self.send(Input::Detach(true)).await.ok()?;
 
-        // Ending the session now would cancel the input that is still on its way.
-        sleep(DRAIN_TIMEOUT).await;
-        None
+        // Ending the session now would cancel the input that is still on its way, so wait for as long as the queue moves.
+        loop {
+            let free = self.sender.capacity();
+            sleep(DRAIN_TIMEOUT).await;
+
+            if self.sender.capacity() <= free {
+                return None;
+            }
+        }
     }
 
     /// Splits stdin, because a node accepts no gRPC message above 4 MiB.
@@ -214,5 +220,22 @@ mod tests {
 
         disconnected.cancel();
         assert!(timeout(2 * DRAIN_TIMEOUT, forwarding).await.is_ok());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_command_gets_the_queued_input_of_a_client_that_has_left() {
+        let (sender, mut queue) = mpsc::channel(QUEUE_CAPACITY);
+        let disconnected = CancellationToken::new();
+        let node = NodeInput { sender: &sender, disconnected: &disconnected };
+
+        let input = Input::Stdin(vec![0; 4 * CHUNK_SIZE].into());
+        let mut forwarding = pin!(node.forward(stream::iter([Ok(input)])));
+
+        // Four chunks, the end of stdin and the detach.
+        for _ in 0..6 {
+            assert!(timeout(DRAIN_TIMEOUT * 3 / 4, &mut forwarding).await.is_err());
+            queue.try_recv().unwrap();
+        }
+        assert!(timeout(3 * DRAIN_TIMEOUT, forwarding).await.is_ok());
     }
 }
