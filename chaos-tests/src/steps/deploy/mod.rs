@@ -299,7 +299,7 @@ spec: {{ minAvailable: 3, selector: {{ matchLabels: {{ app: web }} }} }}
         self.machines.on(2, "rm /var/lib/broken")?;
 
         self.machines.on(5, "echo podPidsLimit: 500 >>/etc/raftsman/config.yaml")?;
-        self.machines.shell(UPGRADE)?;
+        self.machines.shell(&format!("{UPGRADE} --yes"))?;
         ensure_contains(&self.machines.on(5, "cat /etc/raftsman/config.yaml")?, &["podPidsLimit: 500"])?;
         let nodes = self.kubectl("get nodes -l 'rack=r,!zone' -o name")?;
         ensure!(nodes == "node/m2\nnode/n5\n", "nodes with the new labels: {nodes}");
