@@ -39,7 +39,10 @@ const NOT_IN_SCHEMA: &[&str] = &[
     "issuer",
     "jwks_uri",
     // Gateway API.
+    "controllerName",
     "spec.parametersRef",
+    "status.ancestors",
+    "status.parents",
     // PlacementPolicy.
     "clusters.names",
     "clusters.selector",
