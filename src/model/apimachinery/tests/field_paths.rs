@@ -34,10 +34,8 @@ const NOT_IN_SCHEMA: &[&str] = &[
     // ExecCredential.
     "clientCertificateData",
     "clientKeyData",
-    // OIDC discovery and claims.
+    // OIDC claims.
     "aud",
-    "issuer",
-    "jwks_uri",
     // Gateway API.
     "controllerName",
     "spec.parametersRef",
