@@ -28,7 +28,7 @@ network:
 # annotation raftsman.io/fencing (`freeze` or `kubernetes`). See docs/fencing.md.
 # timing:
 #   nodeGraceSeconds: 5           # time without a heartbeat until a node is lost; if unset, it grows above 300 nodes
-#   defaultTolerationSeconds: 0   # time that pods stay on a lost node, unless they have their own tolerations
+#   defaultTolerationSeconds: 0   # time on a lost node for pods that can fail over and have no tolerations of their own
 #   reads: quorum                 # `lease` saves a round trip, but is unsafe if masters are VMs that can be suspended or migrated
 #   fencing: auto
 #   fencingDeadlineSeconds: 30    # time from the last acknowledged renewal until pods are frozen; change it on the masters first
