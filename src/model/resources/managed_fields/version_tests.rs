@@ -37,9 +37,18 @@ fn apply_target(
         }
     }
 
+    apply_config(kind, stored, manager, &config)
+}
+
+fn apply_config(
+    kind: &dyn Strategy,
+    stored: Option<&Value>,
+    manager: &str,
+    config: &Value,
+) -> Result<Value, Vec<Conflict>> {
     let live = stored.map(|stored| served(kind, stored));
     let options = ApplyOptions { manager, subresource: "", force: false, now: NOW };
-    let mut object = kind.decode(apply(kind, live.as_ref(), &config, &options)?).unwrap().object;
+    let mut object = kind.decode(apply(kind, live.as_ref(), config, &options)?).unwrap().object;
     kind.default(&mut object);
 
     let mut stored = kind.to_stored(object);
@@ -89,6 +98,26 @@ fn an_applier_that_changes_versions_loses_only_what_it_omits() {
             assert_eq!(stored.text("spec.scaleTargetRef.name"), "web");
         }
     }
+}
+
+#[test]
+fn a_list_stays_if_another_version_owns_one_of_its_items() {
+    let metric = |name: &str| {
+        let target = json!({ "type": "Utilization", "averageUtilization": 50 });
+        json!({ "type": "Resource", "resource": { "name": name, "target": target } })
+    };
+    let config = json!({
+        "apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler", "metadata": { "name": "h" },
+        "spec": {
+            "maxReplicas": 3, "scaleTargetRef": { "kind": "Deployment", "name": "web" },
+            "metrics": [metric("cpu"), metric("memory")],
+        },
+    });
+    let stored = apply_config(version("v2"), None, "a", &config).unwrap();
+
+    let stored = apply_target(Some(&stored), "a", "v1", Some(60)).unwrap();
+
+    assert_eq!(target(&stored), 60);
 }
 
 #[test]

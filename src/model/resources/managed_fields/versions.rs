@@ -190,8 +190,8 @@ impl<'a, V: Versions> Converter<'a, V> {
         (all.remove(0), all)
     }
 
-    /// The paths of `before` that keep their value if what `pruned` lacks is removed, except for what `other` owns. Both
-    /// objects are in the version `kind`, and `merged` is `before` in the request's version.
+    /// The paths of `before` that keep all or part of their value if what `pruned` lacks is removed, except for what `other`
+    /// owns. Both objects are in the version `kind`, and `merged` is `before` in the request's version.
     fn needed_fields(
         &self,
         merged: &Value,
@@ -204,13 +204,22 @@ impl<'a, V: Versions> Converter<'a, V> {
         let mut kept = self.convert(merged, self.requested, other.kind)?;
 
         // A conversion may put a default in place of a pruned field, so a changed value counts as removed too.
-        let Change { set, mut removed } = compare(other_scope, &kept, &self.convert(pruned, kind, other.kind)?);
+        let pruned = self.convert(pruned, kind, other.kind)?;
+        let Change { set, mut removed } = compare(other_scope, &kept, &pruned);
         removed.add(set);
         prune(other_scope.root, &mut kept, removed.root(), Some(other.fields.root()), Unowned::KeepContent);
 
         let kept = self.convert(&kept, other.kind, kind)?;
         let mut needed = compare_with_empty(self.scope(kind), &kept).set;
-        needed.subtract(&compare(self.scope(kind), before, &kept).set);
+        let changed = compare(self.scope(kind), before, &kept).set;
+        if changed.is_empty() {
+            return Ok(needed);
+        }
+
+        // A changed value is needed unless it is only a default: `other` may own a part of an atomic list.
+        let defaults = self.convert(&pruned, other.kind, kind)?;
+        needed.subtract(&changed);
+        needed.add(compare(self.scope(kind), &defaults, &kept).set);
 
         Ok(needed)
     }
