@@ -21,7 +21,7 @@ mod self_image;
 mod share;
 mod store;
 mod tag;
-mod tar_reader;
+pub mod tar_reader;
 mod tenant_layers;
 mod unpack;
 mod volume;

@@ -1,4 +1,4 @@
-//! Streaming reader for layer archives (ustar, GNU and PAX).
+//! Streaming reader for archives of layers and volumes (ustar, GNU and PAX).
 //!
 //! The `tar` crate only decodes the fixed header here. Its own reader splits PAX records at newlines, which binary values such
 //! as file capabilities contain, and buffers extension headers of any size.
@@ -15,7 +15,7 @@ const BLOCK: u64 = 512;
 const MAX_METADATA: u64 = 1 << 20;
 
 /// One file of an archive, with its extension headers applied.
-pub(super) struct Entry {
+pub struct Entry {
     pub kind: EntryType,
     pub path: PathBuf,
     pub link: Option<PathBuf>,
@@ -23,8 +23,9 @@ pub(super) struct Entry {
     pub uid: u32,
     pub gid: u32,
     pub mtime: i64,
+    pub mtime_nanos: u32,
     pub device: u64,
-    pub xattrs: Vec<(String, Vec<u8>)>,
+    pub xattrs: Vec<(Vec<u8>, Vec<u8>)>,
     /// Bytes of content in the archive; a sparse file's holes are not counted.
     pub stored: u64,
     sparse: Option<Sparse>,
@@ -44,8 +45,8 @@ struct Extensions {
     size: Option<u64>,
     uid: Option<u64>,
     gid: Option<u64>,
-    mtime: Option<i64>,
-    xattrs: Vec<(String, Vec<u8>)>,
+    mtime: Option<(i64, u32)>,
+    xattrs: Vec<(Vec<u8>, Vec<u8>)>,
     sparse_path: Option<PathBuf>,
     sparse_size: Option<u64>,
     sparse_map: Vec<u64>,
@@ -53,13 +54,14 @@ struct Extensions {
     inline_map: bool,
 }
 
-pub(super) struct TarReader<R> {
+/// Yields the entries of an archive, and then their content.
+pub struct TarReader<R> {
     stream: R,
     /// Content and padding of the current entry that has not been read.
     unread: u64,
 }
 
-pub(super) fn invalid(message: impl Into<String>) -> io::Error {
+pub fn invalid(message: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, message.into())
 }
 
@@ -70,6 +72,19 @@ fn truncated() -> io::Error {
 fn decimal(bytes: &[u8]) -> io::Result<u64> {
     let number = std::str::from_utf8(bytes).ok().and_then(|text| text.parse().ok());
     number.ok_or_else(|| invalid("malformed number in a PAX header or sparse map"))
+}
+
+/// Parses a PAX time, `SECONDS[.FRACTION]`, into seconds and the nanoseconds after them.
+fn pax_time(bytes: &[u8]) -> Option<(i64, u32)> {
+    let text = std::str::from_utf8(bytes).ok()?;
+    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+    let seconds: i64 = whole.parse().ok()?;
+    let nanos: u32 = format!("{fraction:0<9.9}").parse().ok()?;
+
+    if whole.starts_with('-') && nanos > 0 {
+        return Some((seconds.checked_sub(1)?, 1_000_000_000 - nanos));
+    }
+    Some((seconds, nanos))
 }
 
 fn path_of(bytes: &[u8]) -> PathBuf {
@@ -110,7 +125,7 @@ impl Extensions {
             bytes = rest;
 
             if let Some(name) = key.strip_prefix(b"SCHILY.xattr.") {
-                self.xattrs.push((String::from_utf8_lossy(name).into_owned(), value.to_vec()));
+                self.xattrs.push((name.to_vec(), value.to_vec()));
                 continue;
             }
 
@@ -121,7 +136,7 @@ impl Extensions {
                 b"size" => self.size = Some(decimal(value)?),
                 b"uid" => self.uid = Some(decimal(value)?),
                 b"gid" => self.gid = Some(decimal(value)?),
-                b"mtime" => self.mtime = String::from_utf8_lossy(value).split('.').next().and_then(|s| s.parse().ok()),
+                b"mtime" => self.mtime = pax_time(value),
                 b"GNU.sparse.name" => self.sparse_path = Some(path_of(value)),
                 b"GNU.sparse.size" | b"GNU.sparse.realsize" => self.sparse_size = Some(decimal(value)?),
                 b"GNU.sparse.major" => self.inline_map = value == b"1",
@@ -144,7 +159,7 @@ impl<R: Read> TarReader<R> {
     }
 
     /// The next entry, or `None` at the end of the archive.
-    pub fn next(&mut self) -> io::Result<Option<Entry>> {
+    pub fn next_entry(&mut self) -> io::Result<Option<Entry>> {
         let mut extensions = Extensions::default();
         let mut budget = MAX_METADATA;
 
@@ -172,7 +187,7 @@ impl<R: Read> TarReader<R> {
         }
     }
 
-    /// Writes the content of the entry that [`Self::next`] returned last. Holes stay holes.
+    /// Writes the content of the entry that [`Self::next_entry`] returned last. Holes stay holes.
     pub fn extract(&mut self, entry: &Entry, file: &mut File) -> io::Result<()> {
         let Some(Sparse { size, map }) = &entry.sparse else { return self.copy(entry.stored, file) };
 
@@ -191,6 +206,22 @@ impl<R: Read> TarReader<R> {
         }
 
         file.set_len(*size)
+    }
+
+    /// Reads what follows the last entry, and fails unless it is the rest of the end marker and its padding. Without this
+    /// check, an archive that was cut between two entries looks complete.
+    pub fn expect_end_marker(mut self) -> io::Result<()> {
+        let mut rest = Vec::new();
+        let mut total = 0;
+        while self.stream.by_ref().take(MAX_METADATA).read_to_end(&mut rest)? > 0 {
+            if rest.iter().any(|byte| *byte != 0) {
+                return Err(invalid("data follows the end of the archive"));
+            }
+            total += rest.len() as u64;
+            rest.clear();
+        }
+
+        if total < BLOCK { Err(truncated()) } else { Ok(()) }
     }
 
     fn header(&mut self) -> io::Result<Option<Header>> {
@@ -248,6 +279,7 @@ impl<R: Read> TarReader<R> {
 
         let raw = header.as_old();
         let mtime = || header.mtime().ok().and_then(|seconds| i64::try_from(seconds).ok());
+        let (mtime, mtime_nanos) = extensions.mtime.unwrap_or_else(|| (mtime().unwrap_or(0), 0));
         Ok(Entry {
             kind,
             path,
@@ -255,7 +287,8 @@ impl<R: Read> TarReader<R> {
             mode: or_zero(&raw.mode, header.mode())? & 0o7777,
             uid: id(extensions.uid.map_or_else(|| or_zero(&raw.uid, header.uid()), Ok)?)?,
             gid: id(extensions.gid.map_or_else(|| or_zero(&raw.gid, header.gid()), Ok)?)?,
-            mtime: extensions.mtime.or_else(mtime).unwrap_or(0),
+            mtime,
+            mtime_nanos,
             device,
             xattrs: extensions.xattrs,
             stored,

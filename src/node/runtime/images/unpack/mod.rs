@@ -54,7 +54,7 @@ pub(crate) fn unpack(
     };
     fs::set_permissions(target, fs::Permissions::from_mode(0o755))?;
     let mut archive = TarReader::new(stream);
-    while let Some(entry) = archive.next()? {
+    while let Some(entry) = archive.next_entry()? {
         unpacker
             .entry(&entry, &mut archive)
             .map_err(|error| io::Error::new(error.kind(), format!("layer entry {:?}: {error}", entry.path)))?;
@@ -198,9 +198,9 @@ impl Unpacker<'_> {
         }
 
         // `trusted.` attributes control overlayfs and host services, so images must not set them.
-        for (name, value) in entry.xattrs.iter().filter(|(name, _)| !name.starts_with("trusted.")) {
-            if let Err(error) = sys::set_xattr(dest, name, value)
-                && name == "security.capability"
+        for (name, value) in entry.xattrs.iter().filter(|(name, _)| !name.starts_with(b"trusted.")) {
+            if let Err(error) = sys::set_xattr(dest, &String::from_utf8_lossy(name), value)
+                && name == b"security.capability"
             {
                 return Err(error);
             }

@@ -1,0 +1,5 @@
+//! These tests need root, to set owners.
+
+mod archive;
+mod sync;
+mod trees;
