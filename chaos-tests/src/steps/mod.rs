@@ -98,6 +98,7 @@ mod up_script;
 mod upgrade;
 mod vip;
 mod volume_fencing;
+mod volume_move;
 
 use crate::cluster::Cluster;
 use crate::measurements::Measurements;
@@ -237,6 +238,7 @@ fn life() -> Vec<(&'static str, Step)> {
         ("scheduling: simulated nodes run hundreds of pods", scheduler_profiles::simulated_nodes),
         ("statefulset: names, order, updates", stateful_set::lifecycle),
         ("storage: claims, volumes, directories", storage::claims),
+        ("storage: a claim is moved, exported and imported", volume_move::move_export_import),
         ("node: metrics of a pod and its volumes", node_metrics::of_a_pod),
         ("storage: CSI volumes: attach, expand, raw block", csi::volumes),
         ("devices: two cards, three pods, and a driver", devices::claims),

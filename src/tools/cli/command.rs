@@ -48,6 +48,9 @@ pub enum Command {
     /// Show the status of encryption at rest, or rotate each master's key
     #[command(subcommand)]
     Encryption(encryption::EncryptionCommand),
+    /// List claims, move one to another node or class, or export and import its files
+    #[command(subcommand)]
+    Volume(crate::volume::VolumeCommand),
     /// List, adopt or remove volume directories and pods that nodes keep but the API does not know
     #[command(subcommand)]
     Orphans(crate::orphans::OrphansCommand),
@@ -104,6 +107,7 @@ async fn dispatch(command: Command) -> anyhow::Result<ExitCode> {
         Command::SupportBundle(options) => support::run(&options).await,
         Command::Pki(command) => pki::run(command).await,
         Command::Orphans(command) => crate::orphans::run(command).await,
+        Command::Volume(command) => crate::volume::run(command).await,
         Command::Completion(options) => {
             raftsman_client::output::write_verbatim(&completion::script(&options.shell.to_string(), "raftsman")?);
             Ok(ExitCode::SUCCESS)

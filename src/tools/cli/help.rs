@@ -20,6 +20,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
             "backup",
             "restore",
             "recover",
+            "volume",
             "orphans",
             "thaw",
             "encryption",

@@ -41,5 +41,6 @@ pub mod status;
 pub mod support;
 pub mod top;
 pub mod version;
+pub mod volume;
 
 pub use command::{Command, CompletionOptions, run};

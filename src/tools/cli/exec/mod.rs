@@ -2,7 +2,7 @@
 //!
 //! Mirrors Kubernetes' `staging/src/k8s.io/kubectl/pkg/cmd/exec/exec.go`.
 
-mod session;
+pub(crate) mod session;
 mod terminal;
 #[cfg(test)]
 mod tests;
@@ -128,7 +128,7 @@ async fn pods_from_manifest(cluster: &Cluster, options: &ExecOptions) -> anyhow:
 }
 
 /// Reports the server's message without the kube client's wrapping.
-fn exec_error(error: &kube::Error, pod: &str) -> anyhow::Error {
+pub(crate) fn exec_error(error: &kube::Error, pod: &str) -> anyhow::Error {
     match error {
         kube::Error::Api(status) => {
             anyhow::anyhow!("Error from server ({}): {}", status.reason, status.message)

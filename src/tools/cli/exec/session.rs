@@ -28,7 +28,7 @@ const RESIZE: u8 = 4;
 /// Closes the channel given by the next byte.
 const CLOSE: u8 = 255;
 
-const CHUNK_SIZE: usize = 32 << 10;
+pub(crate) const CHUNK_SIZE: usize = 32 << 10;
 /// An idle session sends an empty message this often, so that a master that has vanished is noticed.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -41,18 +41,41 @@ pub(super) async fn run(connection: Connection, parameters: &AttachParams) -> an
         inputs.push(resize_messages().context("failed to watch the terminal size")?);
     }
     if parameters.stdin {
-        // An older server cannot be told that the input has ended. As with kubectl, its command then waits for more.
-        let end = connection.supports_stream_close().then(|| Ok(vec![CLOSE, STDIN]));
-        inputs.push(stdin_messages().chain(stream::iter(end)).boxed());
+        inputs.push(input_messages(&connection, stdin_chunks()).boxed());
     }
 
+    exchange(connection, stream::select_all(inputs), tokio::io::stdout(), tokio::io::stderr(), Duration::MAX).await
+}
+
+/// The messages that carry `chunks` to the command's standard input, and then close it.
+pub(crate) fn input_messages<S: Stream<Item = io::Result<Vec<u8>>>>(
+    connection: &Connection,
+    chunks: S,
+) -> impl Stream<Item = io::Result<Vec<u8>>> + use<S> {
+    // An older server cannot be told that the input has ended. As with kubectl, its command then waits for more.
+    let end = connection.supports_stream_close().then(|| Ok(vec![CLOSE, STDIN]));
+    chunks.map_ok(|chunk| [&[STDIN], &chunk[..]].concat()).chain(stream::iter(end))
+}
+
+/// Sends `inputs`, and copies the output until the command exits. Fails if the server sends nothing for `max_silence`.
+pub(crate) async fn exchange(
+    connection: Connection,
+    inputs: impl Stream<Item = io::Result<Vec<u8>>>,
+    stdout: impl AsyncWrite + Unpin,
+    stderr: impl AsyncWrite + Unpin,
+    max_silence: Duration,
+) -> anyhow::Result<Status> {
     let (to_server, from_server) = connection.into_stream().split();
     let to_server = to_server.with(|message: Vec<u8>| ready(anyhow::Ok(message.into())));
     let from_server = from_server
         .try_filter_map(|message| ready(Ok(message.is_binary().then(|| message.into_data()))))
         .map(|message| message.context(OUTCOME_UNKNOWN));
+    let from_server = stream::try_unfold(from_server, |mut messages| async move {
+        let message = timeout(max_silence, messages.try_next()).await.context("the command stopped responding")??;
+        anyhow::Ok(message.map(|message| (message, messages)))
+    });
 
-    relay(stream::select_all(inputs), to_server, from_server, tokio::io::stdout(), tokio::io::stderr()).await
+    relay(inputs, to_server, from_server, stdout, stderr).await
 }
 
 async fn relay(
@@ -121,7 +144,7 @@ async fn write_output(to: &mut (impl AsyncWrite + Unpin), data: &[u8]) {
 }
 
 /// Reads standard input on a dedicated thread: a blocking read cannot be interrupted and must not delay exit.
-fn stdin_messages() -> impl Stream<Item = io::Result<Vec<u8>>> + Send {
+pub(crate) fn stdin_chunks() -> impl Stream<Item = io::Result<Vec<u8>>> + Send {
     let (sender, mut receiver) = mpsc::channel(4);
 
     std::thread::spawn(move || {
@@ -129,7 +152,7 @@ fn stdin_messages() -> impl Stream<Item = io::Result<Vec<u8>>> + Send {
         loop {
             let message = match io::stdin().read(&mut buffer) {
                 Ok(0) => return,
-                Ok(count) => Ok([&[STDIN], &buffer[..count]].concat()),
+                Ok(count) => Ok(buffer[..count].to_vec()),
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 Err(error) => Err(error),
             };

@@ -1,0 +1,304 @@
+mod world;
+
+use super::journal::{JOURNAL_ANNOTATION, MOVE_LABEL, Phase};
+use super::plan::plan;
+use super::state::{Content, Memory, Outcome, Refusal, Request, Step, Task};
+use crate::volume::api::{Kind, Write};
+use raftsman_apimachinery::meta;
+use raftsman_apimachinery::value::At;
+use serde_json::{Value, json};
+use world::{APPLICATION, CLAIM, World};
+
+type Ending = Result<Outcome, Refusal>;
+
+/// One run of the command.
+struct Command {
+    request: Request,
+    memory: Memory,
+    /// A step that was planned, and is carried out after the world has moved on.
+    pending: Option<Step>,
+}
+
+fn to_new_class() -> Request {
+    Request { claim: CLAIM.to_owned(), class: Some("new".to_owned()), ..Request::default() }
+}
+
+fn rollback() -> Request {
+    Request { claim: CLAIM.to_owned(), rolls_back: true, ..Request::default() }
+}
+
+impl Command {
+    fn new(runner: &str, request: Request) -> Self {
+        Self { request, memory: Memory { runner: runner.to_owned(), ..Memory::default() }, pending: None }
+    }
+
+    /// Plans a step or carries one out.
+    fn advance(&mut self, world: &mut World) -> Option<Ending> {
+        world.tick();
+
+        match self.pending.take() {
+            None => {
+                let observed = world.observe();
+                self.memory.observe(&observed);
+                match plan(&self.request, &observed, &self.memory) {
+                    Ok(step) => self.pending = Some(step),
+                    Err(refusal) => return Some(Err(refusal)),
+                }
+            }
+            Some(Step::Done(outcome)) => return Some(Ok(outcome)),
+            Some(Step::Wait(_)) => {}
+            Some(Step::Retry(_)) => self.memory.start_next_attempt(),
+            Some(Step::Write(write)) => world.apply(&write),
+            Some(Step::Run(task)) => match self.run_task(world, &task) {
+                Some(()) => self.memory.completed.push(task),
+                None => self.memory.start_next_attempt(),
+            },
+        }
+        None
+    }
+
+    fn run_task(&mut self, world: &mut World, task: &Task) -> Option<()> {
+        let data = |pod: &String| world.data.get(world.mounts.get(pod)?).copied();
+
+        match task {
+            Task::Inspect { target } => {
+                self.memory.target_content = Some(if data(target)? == 0 { Content::Empty } else { Content::Files });
+            }
+            Task::Copy { source, target } => {
+                let copied = data(source)?;
+                world.data.insert(world.mounts.get(target)?.clone(), copied);
+            }
+            Task::Verify { source, target } => return (data(source)? == data(target)?).then_some(()),
+        }
+        Some(())
+    }
+
+    fn finish(&mut self, world: &mut World) -> Ending {
+        let ending = (0..5000).find_map(|_| self.advance(world));
+        ending.unwrap_or_else(|| panic!("stuck at {:?}", plan(&self.request, &world.observe(), &self.memory)))
+    }
+
+    fn run_until(&mut self, world: &mut World, is_reached: fn(&Phase) -> bool) {
+        while !world.observe().journal.is_some_and(|journal| is_reached(&journal.phase)) {
+            assert_eq!(self.advance(world), None);
+        }
+    }
+}
+
+fn run(world: &mut World, runner: &str, request: Request) -> Ending {
+    Command::new(runner, request).finish(world)
+}
+
+/// The application runs on the claim, with all its data, and nothing of the move is left.
+#[track_caller]
+fn assert_settled(world: &mut World, class: &str) {
+    world.settle();
+    let [claim] = &world.all(Kind::Claim)[..] else { panic!("{:#?}", world.all(Kind::Claim)) };
+    let [volume] = &world.all(Kind::Volume)[..] else { panic!("{:#?}", world.all(Kind::Volume)) };
+
+    assert_eq!((meta::name(claim), claim.text("spec.storageClassName")), (CLAIM, class));
+    assert_eq!(meta::label(claim, "app"), Some("db"));
+    assert_eq!(volume.text("spec.persistentVolumeReclaimPolicy"), "Delete");
+    assert_eq!((meta::label(volume, MOVE_LABEL), meta::annotation(volume, JOURNAL_ANNOTATION)), (None, None));
+
+    assert_eq!(world.mounts.get(APPLICATION).map(String::as_str), Some(meta::name(volume)));
+    assert_eq!(world.data[meta::name(volume)], world.last_write);
+    assert_eq!(world.objects.len(), 3, "{:?}", world.objects.keys());
+}
+
+/// Calls `check` with a copy of the world after each write or task of a move.
+fn after_every_step(seed: u64, mut check: impl FnMut(World)) {
+    let mut world = World::new(seed);
+    let mut command = Command::new("first", to_new_class());
+    let mut steps = 0;
+
+    loop {
+        let acts = matches!(command.pending, Some(Step::Write(_) | Step::Run(_)));
+        if let Some(ending) = command.advance(&mut world) {
+            assert_eq!(ending, Ok(Outcome::Moved), "seed {seed}");
+            break;
+        }
+        if acts {
+            steps += 1;
+            check(world.clone());
+        }
+    }
+
+    assert!(steps > 20, "only {steps} steps");
+    assert_settled(&mut world, "new");
+}
+
+#[test]
+fn an_interrupted_move_is_finished_by_the_next_command() {
+    for seed in 0..4 {
+        after_every_step(seed, |mut world| {
+            world.settle();
+            let ending = run(&mut world, "second", to_new_class());
+
+            assert!(matches!(ending, Ok(Outcome::Moved | Outcome::AlreadyThere)), "seed {seed}: {ending:?}");
+            assert_settled(&mut world, "new");
+        });
+    }
+}
+
+#[test]
+fn an_interrupted_move_is_rolled_back_until_the_switch() {
+    for seed in 0..4 {
+        after_every_step(seed, |mut world| {
+            let phase = world.observe().journal.map(|journal| journal.phase);
+            world.dead_node = Some("n2");
+            let ending = run(&mut world, "second", rollback());
+
+            let class = match phase {
+                None => {
+                    assert_eq!(ending, Ok(Outcome::NothingToRollBack), "seed {seed}");
+                    "new"
+                }
+                Some(Phase::Switching { .. }) => {
+                    assert_eq!(ending, Err(Refusal::Committed), "seed {seed}");
+                    assert_eq!(run(&mut world, "third", to_new_class()), Ok(Outcome::Moved), "seed {seed}");
+                    "new"
+                }
+                Some(_) => {
+                    assert_eq!(ending, Ok(Outcome::RolledBack), "seed {seed}");
+                    "old"
+                }
+            };
+            world.dead_node = None;
+            assert_settled(&mut world, class);
+        });
+    }
+}
+
+/// The world's own checks judge this test: the application never sees old data, and the last copy is never deleted.
+#[test]
+fn concurrent_and_killed_commands_lose_nothing() {
+    for seed in 0..40 {
+        let mut world = World::new(seed);
+        let mut commands: Vec<Command> = Vec::new();
+
+        for round in 0..1200 {
+            if commands.is_empty() || world.random.below(150) == 0 {
+                let request = if world.random.below(4) == 0 { rollback() } else { to_new_class() };
+                commands.push(Command::new(&format!("r{round}"), request));
+            }
+
+            let index = world.random.below(commands.len() as u64) as usize;
+            if commands[index].advance(&mut world).is_some() || world.random.below(300) == 0 {
+                commands.remove(index);
+            }
+        }
+
+        if run(&mut world, "last", to_new_class()) == Err(Refusal::RollingBack) {
+            assert_eq!(run(&mut world, "rollback", rollback()), Ok(Outcome::RolledBack), "seed {seed}");
+        }
+        world.settle();
+        assert_eq!(world.data[&world.mounts[APPLICATION]], world.last_write, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_copy_that_changes_after_its_verification_is_not_trusted() {
+    let mut world = World::new(0);
+    Command::new("first", to_new_class()).run_until(&mut world, |phase| *phase == Phase::Verified);
+
+    let target = world.observe().journal.unwrap().target.unwrap().name;
+    world.data.insert(target, 1);
+
+    assert_eq!(run(&mut world, "second", to_new_class()), Ok(Outcome::Moved));
+    assert_settled(&mut world, "new");
+}
+
+#[test]
+fn a_target_with_files_is_neither_written_nor_deleted() {
+    let mut world = World::new(0);
+    world.supplied_data = u64::MAX;
+
+    for runner in ["first", "second"] {
+        assert!(matches!(run(&mut world, runner, to_new_class()), Err(Refusal::TargetNotEmpty(_))));
+    }
+    assert_eq!(run(&mut world, "third", rollback()), Ok(Outcome::RolledBack));
+
+    world.settle();
+    assert!(world.data.values().any(|data| *data == u64::MAX));
+}
+
+#[test]
+fn a_claim_that_is_deleted_during_the_move_keeps_its_data() {
+    let mut world = World::new(0);
+    let mut command = Command::new("first", to_new_class());
+    command.run_until(&mut world, |phase| *phase == Phase::Verified);
+
+    let claim = world.get(Kind::Claim, CLAIM).unwrap().clone();
+    let source = claim.text("spec.volumeName");
+    world.apply(&Write::delete(Kind::Claim, &claim));
+    // Its owner would now start on a new, empty claim, which is Kubernetes' answer to a deletion.
+    world.edit(Kind::Pod, APPLICATION, "spec.nodeName", "n1");
+    world.dead_node = Some("n1");
+
+    assert_eq!(command.finish(&mut world), Err(Refusal::ClaimDeleted(source.to_owned())));
+    assert_eq!(run(&mut world, "second", rollback()), Ok(Outcome::RolledBack));
+    assert_eq!(world.get(Kind::Volume, source).unwrap().text("spec.persistentVolumeReclaimPolicy"), "Retain");
+}
+
+#[test]
+fn the_source_is_kept_on_request_or_by_its_policy() {
+    for (keeps_source, policy) in [(true, "Delete"), (false, "Retain")] {
+        let mut world = World::new(0);
+        let source = world.mounts[APPLICATION].clone();
+        world.edit(Kind::Volume, &source, "spec.persistentVolumeReclaimPolicy", policy);
+
+        // The command that finishes need not repeat the flag.
+        Command::new("first", Request { keeps_source, ..to_new_class() }).run_until(&mut world, Phase::stops_pods);
+        assert_eq!(run(&mut world, "second", to_new_class()), Ok(Outcome::Moved));
+        world.settle();
+
+        let target = world.get(Kind::Volume, &world.mounts[APPLICATION]).unwrap();
+        assert_eq!(target.text("spec.persistentVolumeReclaimPolicy"), policy);
+        assert!(world.data.contains_key(&source));
+    }
+}
+
+#[test]
+fn refusals_change_nothing() {
+    let world = World::new(0);
+    let volume = world.mounts[APPLICATION].as_str();
+    let to_node = Request { class: None, node: Some("n2".to_owned()), ..to_new_class() };
+
+    let cases = [
+        (Kind::Claim, CLAIM, "spec.volumeMode", json!("Block"), Refusal::Block),
+        (Kind::Claim, CLAIM, "metadata.ownerReferences", json!([{ "kind": "Pod" }]), Refusal::OwnedByPod),
+        (Kind::Claim, CLAIM, "metadata.labels", json!({ MOVE_LABEL: "x" }), Refusal::Temporary),
+        (Kind::Claim, CLAIM, "metadata.deletionTimestamp", json!("now"), Refusal::NotBound),
+        (Kind::Volume, volume, "spec.claimRef.uid", json!("of another user"), Refusal::NotBound),
+        (Kind::Volume, volume, "spec.nodeAffinity", Value::Null, Refusal::NotOnNode),
+        (Kind::Pod, APPLICATION, "metadata.ownerReferences", Value::Null, Refusal::UnownedPod(APPLICATION.to_owned())),
+    ];
+    for (kind, name, path, value, refusal) in cases {
+        let mut world = world.clone();
+        world.edit(kind, name, path, value);
+        assert_eq!(plan(&to_node, &world.observe(), &Memory::default()), Err(refusal));
+    }
+
+    let first_step = |request: Request| plan(&request, &world.observe(), &Memory::default());
+    assert_eq!(first_step(Request { class: None, ..to_new_class() }), Err(Refusal::NoDestination));
+    assert_eq!(first_step(Request { claim: "other".to_owned(), ..to_new_class() }), Err(Refusal::NoClaim));
+    assert_eq!(first_step(Request { node: Some("n1".to_owned()), ..to_node }), Ok(Step::Done(Outcome::AlreadyThere)));
+}
+
+#[test]
+fn a_move_has_one_destination_and_one_runner() {
+    let mut world = World::new(0);
+    let mut first = Command::new("first", to_new_class());
+    first.run_until(&mut world, Phase::stops_pods);
+
+    let elsewhere = Request { class: Some("other".to_owned()), ..to_new_class() };
+    assert!(matches!(run(&mut world, "second", elsewhere), Err(Refusal::OtherDestination(_))));
+
+    let mut third = Command::new("third", Request { class: None, ..to_new_class() });
+    third.run_until(&mut world, |phase| *phase == Phase::Verified);
+
+    assert_eq!(first.finish(&mut world), Err(Refusal::TakenOver));
+    assert_eq!(third.finish(&mut world), Ok(Outcome::Moved));
+    assert_settled(&mut world, "new");
+}
