@@ -1,6 +1,7 @@
 //! The `pods/fault` subresource: requests to a node agent to inject a fault into one pod, or to probe from its network.
 
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 /// On a pod: the size, such as `1Gi`, of the file system that each of its new local volumes gets. Volume faults need one.
@@ -33,6 +34,8 @@ pub enum FaultRequest {
     Stop { id: String },
     /// Connects from the pod's network, and sends an HTTP GET if there is a path.
     Probe { address: IpAddr, port: u16, http_path: Option<String>, timeout_ms: u64 },
+    /// Lists the peers of the pod's TCP connections.
+    Connections,
 }
 
 /// A fault of one pod. Absent `peers`, `container` or `volume` mean all; an empty list of peers is an error.
@@ -79,7 +82,7 @@ pub enum Direction {
     Both,
 }
 
-/// The body of a successful response. Only probes fill it.
+/// The body of a successful response. Requests for faults leave it empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct FaultResponse {
@@ -89,4 +92,15 @@ pub struct FaultResponse {
     pub status: Option<u16>,
     /// How long the probe took on the node.
     pub latency_ms: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub connections: Option<Connections>,
+}
+
+/// The peers of a pod's TCP connections, including those that it closed within the last minute.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Connections {
+    /// The addresses that the pod called.
+    pub to: BTreeSet<IpAddr>,
+    /// The addresses that called the pod.
+    pub from: BTreeSet<IpAddr>,
 }

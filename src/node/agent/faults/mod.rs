@@ -2,6 +2,7 @@
 //!
 //! A fault consists of guards that end it when they are dropped or the agent dies. No fault resumes after a restart.
 
+mod connections;
 mod inject;
 mod lease;
 mod probe;
@@ -143,6 +144,10 @@ impl Faults {
                 let netns = inject::netns(&pods.pod(uid).await?)?;
                 let timeout = Duration::from_millis(timeout_ms);
                 return probe::run(netns, SocketAddr::new(address, port), http_path, timeout).await;
+            }
+            FaultRequest::Connections => {
+                let connections = connections::list(inject::netns(&pods.pod(uid).await?)?).await?;
+                return Ok(FaultResponse { connections: Some(connections), ..FaultResponse::default() });
             }
         }
 

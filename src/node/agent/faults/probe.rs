@@ -17,7 +17,7 @@ pub(super) async fn run(
     http_path: Option<String>,
     timeout: Duration,
 ) -> Result<FaultResponse, FaultError> {
-    let socket = open_socket(netns, address).await?;
+    let socket = in_netns(netns, if address.is_ipv4() { TcpSocket::new_v4 } else { TcpSocket::new_v6 }).await?;
 
     let start = Instant::now();
     let outcome = tokio::time::timeout(timeout, exchange(socket, address, http_path)).await;
@@ -31,17 +31,21 @@ pub(super) async fn run(
     Ok(response)
 }
 
-async fn open_socket(netns: PathBuf, address: SocketAddr) -> io::Result<TcpSocket> {
-    let open = move || -> io::Result<TcpSocket> {
+/// Runs `work` on a thread of its own, which ends with it, so that nothing else ever runs in the pod's network.
+pub(super) async fn in_netns<T: Send + 'static>(
+    netns: PathBuf,
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    let enter_and_work = move || {
         setns(std::fs::File::open(netns)?, CloneFlags::CLONE_NEWNET)?;
-        if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }
+        work()
     };
 
-    let (sender, socket) = oneshot::channel();
+    let (sender, result) = oneshot::channel();
     std::thread::Builder::new().name("pod-probe".to_owned()).spawn(move || {
-        let _ = sender.send(open());
+        let _ = sender.send(enter_and_work());
     })?;
-    socket.await.map_err(io::Error::other)?
+    result.await.map_err(io::Error::other)?
 }
 
 async fn exchange(socket: TcpSocket, address: SocketAddr, http_path: Option<String>) -> io::Result<Option<u16>> {

@@ -19,7 +19,7 @@ pub(super) fn validate(request: &FaultRequest) -> Result<(), FaultError> {
 
             validate_fault(fault)
         }
-        FaultRequest::Renew { .. } | FaultRequest::Stop { .. } => Ok(()),
+        FaultRequest::Renew { .. } | FaultRequest::Stop { .. } | FaultRequest::Connections => Ok(()),
         FaultRequest::Probe { port, http_path, timeout_ms, .. } => {
             if let Some(path) = http_path
                 && !(path.starts_with('/') && path.bytes().all(|byte| byte.is_ascii_graphic()))
