@@ -133,7 +133,7 @@ impl Snapshot {
         let pods = self.aimed.as_ref().unwrap_or(&self.targets).iter().filter(|pod| is_allowed(pod.node())).cloned();
 
         let mut nodes = topology.nodes.clone();
-        if self.aimed.is_some() && (step.host.is_none() || step.target.is_some()) {
+        if self.aimed.is_some() && (step.host.is_none() || step.target.is_some() || step.selector.is_some()) {
             nodes = pods.clone().map(|pod| pod.node().to_owned()).collect();
         }
         nodes.retain(|node| is_allowed(node));
@@ -222,7 +222,12 @@ mod tests {
         };
 
         let mut coverage = Coverage::new(&pods);
-        coverage.add(&InjectedFault { kind: step.fault, span: FaultSpan::default(), pods: pods[..1].to_vec() });
+        coverage.add(&InjectedFault {
+            kind: step.fault,
+            span: FaultSpan::default(),
+            pods: pods[..1].to_vec(),
+            peer: None,
+        });
 
         assert_eq!(chosen(None), "pod shop/a killed");
         assert_eq!(chosen(Some(&coverage)), "pod shop/c killed");

@@ -160,7 +160,7 @@ mod tests {
 
     #[test]
     fn a_pod_or_node_fault_must_hit_a_target() {
-        let fault = |kind, pods| InjectedFault { kind, span: FaultSpan::default(), pods };
+        let fault = |kind, pods| InjectedFault { kind, span: FaultSpan::default(), pods, peer: None };
         let missed = || fault(FaultKind::NodeLoss, Vec::new());
         let hit = fault(FaultKind::PodKill, vec![test_pod("web", "a", "n1")]);
 
@@ -199,7 +199,7 @@ mod tests {
             }
 
             let span = FaultSpan { healed: Some(Duration::from_secs(10)), ..FaultSpan::default() };
-            let faults = vec![InjectedFault { kind: FaultKind::NodeLoss, span, pods: Vec::new() }];
+            let faults = vec![InjectedFault { kind: FaultKind::NodeLoss, span, pods: Vec::new(), peer: None }];
             let evidence = Evidence { faults, ..Evidence::default() };
             let limits = Limits { outage: Some(Time(Duration::from_secs(8))), ..Limits::default() };
 
@@ -215,7 +215,8 @@ mod tests {
     fn lost_writes_name_the_next_fault() {
         let span =
             FaultSpan { kind: "power-cut".to_owned(), healed: Some(Duration::from_secs(5)), ..FaultSpan::default() };
-        let faults = [InjectedFault { kind: FaultKind::PowerCut, span, pods: vec![test_pod("db", "a", "n1")] }];
+        let faults =
+            [InjectedFault { kind: FaultKind::PowerCut, span, pods: vec![test_pod("db", "a", "n1")], peer: None }];
         let lost = [(1, 4.0), (9, 6.0)].map(|(id, at_seconds)| AcknowledgedWrite { id, at_seconds });
 
         let detail = check_lost_writes(10, &lost, &faults).outcome.unwrap_err();

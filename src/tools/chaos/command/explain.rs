@@ -17,6 +17,15 @@ pub struct InjectedFault {
     pub kind: FaultKind,
     pub span: FaultSpan,
     pub pods: Vec<OwnedPod>,
+    /// The only peer of a network fault.
+    pub peer: Option<Reference>,
+}
+
+#[cfg(test)]
+impl InjectedFault {
+    pub fn of(kind: FaultKind, pods: &[OwnedPod]) -> Self {
+        Self { kind, span: FaultSpan::default(), pods: pods.to_vec(), peer: None }
+    }
 }
 
 /// A pod's state from a watch event.
@@ -329,7 +338,11 @@ mod tests {
 
         let started = Duration::from_secs(1);
         let span = FaultSpan { started, healed: Some(started), ..FaultSpan::default() };
-        Evidence { faults: vec![InjectedFault { kind, span, pods: vec![pod] }], samples, ..Evidence::default() }
+        Evidence {
+            faults: vec![InjectedFault { kind, span, pods: vec![pod], peer: None }],
+            samples,
+            ..Evidence::default()
+        }
     }
 
     #[test]
@@ -378,7 +391,8 @@ mod tests {
         let at = Duration::from_secs(10);
         let down = PodSample { at, uid: "a".to_owned(), workload: pod.workload(), ..PodSample::default() };
         let evidence = Evidence { samples: vec![down], ..Evidence::default() };
-        let fault = InjectedFault { kind: FaultKind::Partition, span: FaultSpan::default(), pods: vec![pod] };
+        let fault =
+            InjectedFault { kind: FaultKind::Partition, span: FaultSpan::default(), pods: vec![pod], peer: None };
 
         assert_eq!(evidence.phases(&[&fault], Duration::ZERO, at / 2)[0].name, "undetected");
         assert_eq!(evidence.phases(&[&fault], Duration::ZERO, at * 2)[0].name, "detection");
@@ -428,7 +442,7 @@ mod tests {
         ];
         let span =
             FaultSpan { started: Duration::from_secs(1), targets: ["n1".to_owned()].into(), ..FaultSpan::default() };
-        let faults = vec![InjectedFault { kind: FaultKind::NodeLoss, span, pods: vec![pod] }];
+        let faults = vec![InjectedFault { kind: FaultKind::NodeLoss, span, pods: vec![pod], peer: None }];
         let request = |second: u64| Request {
             stream: Stream::Probe,
             through: "web".to_owned(),

@@ -2,6 +2,7 @@
 
 use super::bystanders;
 use super::coverage::Coverage;
+use super::finding;
 use super::hosts::HostAccess;
 use super::kinds::FaultKind;
 use super::maintenance;
@@ -48,10 +49,11 @@ pub(super) async fn run(flags: &ClusterFlags, options: &ExploreOptions) -> anyho
     let allowed_outage = scenario.limits.outage.unwrap_or_default().0;
     let lasting = options.lasting.unwrap_or(DEFAULT_LASTING.max(allowed_outage + OUTAGE_MARGIN));
     let session = Session::start(testbed, scenario, &kinds).await?;
-    let search = Search::new(&kinds, &session.targets, lasting);
+    let search =
+        Search::new(&kinds, &session.targets, lasting).with_dependencies(session.dependencies.iter().flatten());
 
     let seed = test.choose_seed();
-    let log = TrialLog { coverage: Coverage::new(&session.targets), ..TrialLog::default() };
+    let log = TrialLog { coverage: session.coverage(), ..TrialLog::default() };
     let mut explorer = Explorer { session: &session, options, log, aborted: None };
     let (mut result, failing) = match explorer.search(&search, seed).await {
         Ok(outcome) => outcome,
@@ -77,6 +79,7 @@ pub(super) async fn run(flags: &ClusterFlags, options: &ExploreOptions) -> anyho
         };
         explorer.log.note(note);
 
+        let faults = finding::with_roles(&faults, &result.faults, &session.targets);
         Scenario { faults, ..session.scenario.clone() }.write(&options.save).context("--save")?;
         saved = Some(options.save.as_path());
     }
@@ -106,9 +109,10 @@ fn default_kinds(testbed: &Testbed) -> Vec<FaultKind> {
 }
 
 fn describe(steps: &[Step]) -> String {
-    let describe_step = |step: &Step| match &step.target {
-        Some(target) => format!("{} of {target}", step.fault.flag_name()),
-        None => step.fault.flag_name(),
+    let describe_step = |step: &Step| match (&step.target, &step.peer) {
+        (Some(target), Some(peer)) => format!("{} of {target} from {peer}", step.fault.flag_name()),
+        (Some(target), None) => format!("{} of {target}", step.fault.flag_name()),
+        (None, _) => step.fault.flag_name(),
     };
     steps.iter().map(describe_step).collect::<Vec<_>>().join(" + ")
 }

@@ -9,6 +9,7 @@ use super::hosts::{ActiveFault, HostAccess};
 use super::interrupt::Interrupt;
 use super::inventory::{Inventory, OwnedPod, elements};
 use super::kinds::FaultKind;
+use super::reference::Reference;
 use super::step::Step;
 use super::strike::HostFault;
 use super::testbed::Testbed;
@@ -16,6 +17,7 @@ use super::{maintenance, progress};
 use crate::record::FaultSpan;
 use anyhow::Context;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use raftsman_apimachinery::selector::Selector;
 use raftsman_cli::members::request_change;
 use raftsman_decode::decoded;
 use raftsman_util::error::error_chain;
@@ -72,14 +74,35 @@ impl FaultInjector {
             snapshot.targets = snapshot.pods.iter().filter(|&pod| is_target(pod)).cloned().collect();
             snapshot.aimed = match &step.target {
                 Some(target) => Some(self.inventory.pods_of(target).await?.into_iter().filter(is_target).collect()),
-                None => self.has_targets.then(|| snapshot.targets.clone()),
+                None => (self.has_targets || step.selector.is_some()).then(|| snapshot.targets.clone()),
             };
+            if let (Some(selector), Some(aimed)) = (&step.selector, &mut snapshot.aimed) {
+                let selector = Selector::parse(selector)?;
+                aimed.retain(|pod| selector.matches_object(&pod.object));
+            }
             if step.fault == FaultKind::Drain && !self.has_targets {
                 snapshot.targets = snapshot.aimed.clone().unwrap_or_default();
             }
         }
 
         Ok(snapshot.candidates(step, &self.testbed.topology))
+    }
+
+    /// Replaces a step's `selector` by the pod that it means now, because the next fault may move a role to another pod.
+    pub async fn pin(&self, step: &Step) -> Step {
+        let pod_kill = Step { fault: FaultKind::PodKill, ..step.clone() };
+        let candidates = match step.selector {
+            Some(_) => self.candidates(&pod_kill, None).await.unwrap_or_default(),
+            None => Vec::new(),
+        };
+
+        // Without a match, the step is left to report that itself.
+        let index = step.pick.unwrap_or_default().checked_rem(candidates.len());
+        let Some(FaultTarget::Pod(pod)) = index.map(|index| &candidates[index].target) else { return step.clone() };
+
+        let namespace = Some(pod.namespace().to_owned());
+        let target = Reference { namespace, kind: "pod".to_owned(), name: pod.name().to_owned() };
+        Step { target: Some(target), selector: None, pick: None, ..step.clone() }
     }
 
     /// Injects one fault, and reverts it after its duration or an interrupt. See [`choose`] for `coverage`.
@@ -145,7 +168,7 @@ impl FaultInjector {
         if let Some(error) = &span.error {
             announce(&format!("failed, {error}"));
         }
-        InjectedFault { kind: step.fault, span, pods }
+        InjectedFault { kind: step.fault, span, pods, peer: step.peer.clone() }
     }
 
     /// Access to the hosts of the cluster that the fault hits.

@@ -1,7 +1,6 @@
 //! `raftsman chaos run`: one trial, with the faults of a scenario or with a generated schedule.
 
 use super::bystanders;
-use super::coverage::Coverage;
 use super::kinds::{FaultKind, ScheduleConfig, WARMUP_PERIOD};
 use super::options::RunOptions;
 use super::progress::say;
@@ -64,7 +63,7 @@ pub(super) async fn run(flags: &ClusterFlags, options: &RunOptions) -> anyhow::R
     }
 
     let session = Session::start(testbed, scenario, &kinds).await?;
-    let mut coverage = Coverage::new(&session.targets);
+    let mut coverage = session.coverage();
 
     // Only now are the workloads known.
     if let Some(seed) = seed {

@@ -1,5 +1,6 @@
 //! The order of the trials of `chaos explore`, and the shrinking of one that fails. Pure.
 
+use super::dependencies::Dependency;
 use super::inventory::{OwnedPod, ROLLING_KINDS};
 use super::kinds::FaultKind;
 use super::reference::Reference;
@@ -37,6 +38,7 @@ impl Workload {
 pub struct Search {
     pub kinds: Vec<FaultKind>,
     workloads: Vec<Workload>,
+    dependencies: Vec<Dependency>,
     lasting: Duration,
 }
 
@@ -50,7 +52,11 @@ impl Search {
 
         let mut workloads: Vec<Workload> = by_reference.into_values().collect();
         workloads.sort_by_key(|workload| (!workload.is_stateful(), workload.replicas));
-        Self { kinds: kinds.to_vec(), workloads, lasting }
+        Self { kinds: kinds.to_vec(), workloads, dependencies: Vec::new(), lasting }
+    }
+
+    pub fn with_dependencies<'a>(self, dependencies: impl Iterator<Item = &'a Dependency>) -> Self {
+        Self { dependencies: dependencies.cloned().collect(), ..self }
     }
 
     /// The trials to run before random ones. The kinds take turns, so that none uses up the time budget.
@@ -63,6 +69,7 @@ impl Search {
             first.push(group_by_workload(trials(FaultKind::PowerCut)));
             first.push(group_by_workload(self.failovers(FaultKind::PodKill)));
         }
+        first.push(self.dependency_cuts().into_iter().map(|trial| vec![trial]).collect());
         for kind in LIKELY {
             first.push(trials(kind).into_iter().map(|trial| vec![trial]).collect());
         }
@@ -118,6 +125,16 @@ impl Search {
             (0..picks).map(aimed).collect::<Vec<_>>()
         };
         interleave(&self.workloads.iter().map(of_workload).collect::<Vec<_>>())
+    }
+
+    /// Cuts a pod of each caller off from what it calls.
+    fn dependency_cuts(&self) -> Vec<Vec<Step>> {
+        let partition = Step::new(FaultKind::Partition, LEAD_TIME, self.lasting);
+        let cut = |Dependency { caller, callee }: &Dependency| {
+            vec![Step { target: Some(caller.clone()), peer: Some(callee.clone()), ..partition.clone() }]
+        };
+
+        self.dependencies.iter().filter(|_| self.kinds.contains(&FaultKind::Partition)).map(cut).collect()
     }
 
     /// Cuts a pod off from its possible replicas and then loses it, with the writes that only it has.
@@ -202,6 +219,20 @@ mod tests {
         assert_eq!(all[..2], [[FaultKind::Partition, FaultKind::NodeLoss]; 2]);
         assert_eq!(all[2..4], [[FaultKind::PowerCut]; 2]);
         assert_eq!(planned(&[FaultKind::Partition]).concat(), [FaultKind::Partition; 3]);
+    }
+
+    #[test]
+    fn cuts_the_dependencies_in_use_if_partitions_are_allowed() {
+        let pods = [test_pod("cache", "a", "n1"), test_pod("web", "b", "n1")];
+        let dependency = Dependency { caller: pods[1].workload(), callee: pods[0].workload() };
+        let first_trial = |kinds: &[FaultKind]| {
+            let search = Search::new(kinds, &pods, Duration::from_secs(12));
+            search.with_dependencies([&dependency].into_iter()).planned(false).remove(0).remove(0)
+        };
+
+        let cut = first_trial(&[FaultKind::PodKill, FaultKind::Partition]);
+        assert_eq!((cut.target, cut.peer), (Some(pods[1].workload()), Some(pods[0].workload())));
+        assert_eq!(first_trial(&[FaultKind::PodKill]).fault, FaultKind::PodKill);
     }
 
     #[test]

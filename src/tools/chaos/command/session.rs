@@ -1,6 +1,8 @@
 //! Prepares an application for trials: applies it, finds its targets, and waits until it works.
 
 use super::application::{self, Application};
+use super::coverage::Coverage;
+use super::dependencies::{self, Dependency};
 use super::injector::{FaultInjector, NO_CANDIDATE};
 use super::interrupt::Interrupt;
 use super::inventory::{Inventory, OwnedPod};
@@ -39,6 +41,8 @@ pub struct Session {
     pub interrupt: Interrupt,
     /// The target pods before the first fault.
     pub targets: Vec<OwnedPod>,
+    /// What the targets called before the first fault, or why that is unknown.
+    pub dependencies: Result<BTreeSet<Dependency>, String>,
     /// How many targets were ready before the first fault.
     ready_pods: Option<usize>,
 }
@@ -108,14 +112,34 @@ impl Session {
             .map(|spec| Arc::new(Writer::new(spec.clone(), Shell::new(inventory, spec.from.as_ref()), timeout)));
 
         let interrupt = Interrupt::install().context("install signal handlers")?;
-        let mut session = Self { scenario, injector, probes, writer, interrupt, targets: Vec::new(), ready_pods: None };
+        let mut session = Self {
+            scenario,
+            injector,
+            probes,
+            writer,
+            interrupt,
+            targets: Vec::new(),
+            dependencies: Ok(BTreeSet::new()),
+            ready_pods: None,
+        };
         progress::say("waiting for the application");
         let working = session.settle(STARTUP_TIMEOUT).await;
         working.context("the application does not respond even before any fault is injected")?;
 
         session.targets = session.injector.target_pods().await?;
         session.check_targets(&objects).await?;
+
+        // The probes have just made the application use its dependencies.
+        if session.injector.has_targets {
+            let observed = dependencies::observe(&session.injector.inventory, &session.targets).await;
+            session.dependencies = observed.map_err(|error| error_chain(error.as_ref()));
+        }
         Ok(session)
+    }
+
+    /// The coverage before the first fault.
+    pub fn coverage(&self) -> Coverage {
+        Coverage::new(&self.targets).with_dependencies(self.dependencies.clone())
     }
 
     async fn check_targets(&mut self, objects: &[Value]) -> anyhow::Result<()> {

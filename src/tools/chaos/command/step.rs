@@ -2,7 +2,8 @@
 
 use super::kinds::FaultKind;
 use super::reference::Reference;
-use anyhow::ensure;
+use anyhow::{Context, ensure};
+use raftsman_apimachinery::selector::Selector;
 use raftsman_client::duration_flags::parse_duration;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -32,6 +33,8 @@ pub struct Step {
     pub fault: FaultKind,
     /// Narrows the run's targets.
     pub target: Option<Reference>,
+    /// Narrows them by their labels, such as `role=primary`.
+    pub selector: Option<String>,
     pub host: Option<String>,
     /// The index of the candidate to hit, modulo their number.
     pub pick: Option<usize>,
@@ -80,6 +83,7 @@ impl Step {
             matches!(kind, Kind::ContainerKill | Kind::ContainerPause | Kind::CpuPressure | Kind::MemoryPressure);
         let parameters = [
             ("target", self.target.is_some(), kind.is_aimed()),
+            ("selector", self.selector.is_some(), kind.is_aimed()),
             ("host", self.host.is_some(), kind.is_aimed() || kind == Kind::MasterLoss),
             ("peer", self.peer.is_some(), matches!(kind, Kind::Delay | Kind::Loss | Kind::Bandwidth | Kind::Partition)),
             ("oneWay", self.one_way.is_some(), matches!(kind, Kind::Loss | Kind::Partition)),
@@ -94,6 +98,10 @@ impl Step {
         ];
         for (name, is_set, applies) in parameters {
             ensure!(applies || !is_set, "`{name}` does not apply to {}; remove it", kind.flag_name());
+        }
+
+        if let Some(selector) = &self.selector {
+            Selector::parse(selector).context("`selector`")?;
         }
 
         ensure!(self.percent.is_none_or(|percent| (1..=100).contains(&percent)), "`percent` must be from 1 to 100");

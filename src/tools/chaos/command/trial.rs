@@ -173,6 +173,11 @@ impl Trial<'_> {
             if self.session.interrupt.is_set() {
                 break;
             }
+            let group = match group {
+                [step] => vec![step.clone()],
+                overlapping => join_all(overlapping.iter().map(|step| self.session.injector.pin(step))).await,
+            };
+
             let now = self.start.elapsed().min(group.first().map(Step::start).unwrap_or_default());
             let so_far = Some(&coverage).filter(|_| self.aim == Aim::Spread);
             let injected =

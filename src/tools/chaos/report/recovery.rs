@@ -8,6 +8,9 @@ use std::time::Duration;
 /// Marks measurements of faults that no other fault overlapped.
 const ISOLATED_PREFIX: &str = "isolated ";
 
+/// Requests have recovered if none failed for this long.
+const QUIET_PERIOD: Duration = Duration::from_secs(1);
+
 /// The samples of one recovery measurement.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Recovery {
@@ -75,10 +78,13 @@ pub fn recoveries(record: &RunRecord) -> Vec<Recovery> {
 
         if let (Some(node), "host-loss" | "unplug") = (node, span.kind.as_str()) {
             let prefix = if times::isolated_node_loss(record, span).is_some() { ISOLATED_PREFIX } else { "" };
-            let replaced = times::pods_replaced(record, "web", node, span).time();
+            // Once the node is back, later changes of pods and later failures are no longer the recovery from its loss.
+            let lost_for = span.healed.unwrap_or_default().saturating_sub(span.started);
+            let replaced = times::pods_replaced(record, "web", node, span).time().filter(|time| *time <= lost_for);
             add(format!("{prefix}node loss to its web pods replaced and ready"), replaced);
 
-            let failed = times::last_failure(record, span).time();
+            // If requests failed until the end, the time would only repeat how long the fault lasted.
+            let failed = times::last_failure(record, span).time().filter(|time| *time + QUIET_PERIOD <= lost_for);
             add(format!("{prefix}node loss to the last failed request through another node"), failed);
         }
 
