@@ -39,6 +39,9 @@ pub enum Command {
     Version(version::VersionOptions),
     /// Restart the masters one at a time with the currently installed binary
     Upgrade(masters::Upgrade),
+    /// Give a person a kubeconfig for one namespace, or take it back
+    #[command(subcommand)]
+    Access(crate::access::AccessCommand),
     /// Manage masters: list, join, promote, remove, replace, transfer leadership
     #[command(subcommand)]
     Members(members::MembersCommand),
@@ -97,6 +100,7 @@ async fn dispatch(command: Command) -> anyhow::Result<ExitCode> {
         Command::Check(options) => check::run(&options).await,
         Command::Version(options) => version::run(&options).await,
         Command::Upgrade(upgrade) => upgrade.run().await,
+        Command::Access(command) => crate::access::run(command).await,
         Command::Members(command) => members::run(command).await,
         Command::Federation(command) => crate::federation::run(command).await,
         Command::Encryption(command) => encryption::run(command).await,

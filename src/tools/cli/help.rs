@@ -14,6 +14,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
             "deploy",
             "status",
             "check",
+            "access",
             "members",
             "federation",
             "upgrade",

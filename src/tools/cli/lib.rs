@@ -4,6 +4,7 @@
 //! Kubeconfig handling, failover between masters and output formats belong in `client`, commands that only work on the
 //! cluster's own machine in `local`, and rules about objects in `resources`.
 
+pub mod access;
 pub mod apply;
 pub mod backup;
 pub mod check;

@@ -19,6 +19,20 @@ pub fn parse_timeout(text: &str) -> Result<Duration, String> {
     text.parse().map(Duration::from_secs).or_else(|_| parse_duration(text))
 }
 
+/// Like [`parse_duration`], but may begin with days, as in `1d12h`.
+///
+/// # Errors
+/// Fails on invalid input.
+pub fn parse_days(text: &str) -> Result<Duration, &'static str> {
+    let with_days = || {
+        let (days, rest) = text.split_once('d')?;
+        let days = Duration::try_from_secs_f64(days.parse::<f64>().ok()? * 86_400.0).ok()?;
+        if rest.is_empty() { Some(days) } else { days.checked_add(parse_duration(rest).ok()?) }
+    };
+
+    parse_duration(text).ok().or_else(with_days).ok_or("expected a duration such as 10s, 1h30m or 2d")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

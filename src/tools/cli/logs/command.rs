@@ -7,7 +7,7 @@ use crate::logs::retained::{self, HostsWithoutLogs, Outcome};
 use crate::logs::{LogsOptions, preflight, search, workload};
 use crate::pods::{choose_container, list_by_selector, resolve_pods};
 use anyhow::{bail, ensure};
-use raftsman_client::connect::{ClientError, Cluster};
+use raftsman_client::connect::{ClientError, Cluster, ConnectError};
 use raftsman_client::output::print_error;
 use raftsman_logs::search::Query;
 use serde_json::Value;
@@ -44,7 +44,11 @@ async fn read_existing_pods(cluster: &Cluster, options: &LogsOptions) -> anyhow:
 
     let mut followers = Vec::new();
     let error = match print_existing_pods(cluster, options, &mut followers).await {
-        Err(error) if is_out_of_reach(&error) && !followers.iter().any(Follower::has_printed) => error,
+        Err(error)
+            if (is_out_of_reach(&error) || lacks_quorum(&error)) && !followers.iter().any(Follower::has_printed) =>
+        {
+            error
+        }
         result => return result,
     };
 
@@ -53,7 +57,11 @@ async fn read_existing_pods(cluster: &Cluster, options: &LogsOptions) -> anyhow:
     match retained::search(cluster, options, query, HostsWithoutLogs::Skip, &mut std::io::stdout()).await {
         Err(failure) if status_code(&failure) != Some(400) => Err(failure),
         Ok(Outcome::Searched { has_lines: true, code }) => {
-            eprintln!("This is the retained log: pod {pod} was deleted, or its node is unreachable.");
+            if lacks_quorum(&error) {
+                eprintln!("This is the retained log of pod {pod}, because the masters have no quorum.");
+            } else {
+                eprintln!("This is the retained log: pod {pod} was deleted, or its node is unreachable.");
+            }
             Ok(options.exit_code(code))
         }
         _ => Err(error),
@@ -128,6 +136,15 @@ fn status_code(error: &anyhow::Error) -> Option<u64> {
 /// Whether the pod was deleted or its node is down.
 fn is_out_of_reach(error: &anyhow::Error) -> bool {
     error.downcast_ref::<ClientError>().is_some_and(|error| error.code() == Some(404) || error.is_node_unreachable())
+}
+
+/// A master without a quorum cannot read the pod, but still searches for administrators.
+fn lacks_quorum(error: &anyhow::Error) -> bool {
+    match error.downcast_ref::<ClientError>() {
+        Some(ClientError::Connect(ConnectError::NoQuorum { .. })) => true,
+        Some(error) => error.code() == Some(503) && !error.is_node_unreachable(),
+        None => false,
+    }
 }
 
 async fn print_existing_pods<'a>(

@@ -6,6 +6,7 @@
 
 mod command;
 mod escaping;
+mod event_line;
 mod follow;
 mod options;
 mod pod_watch;

@@ -5,14 +5,16 @@ use crate::resources::{escape, query};
 use anyhow::{Context as _, ensure};
 use clap::{Args, ValueEnum};
 use jiff::Timestamp;
+use jiff::tz::TimeZone;
 use raftsman_client::connect::Cluster;
-use raftsman_client::duration_flags::{parse_duration, parse_timeout};
+use raftsman_client::duration_flags::{parse_days, parse_timeout};
 use raftsman_client::kubeconfig::Target;
 use raftsman_logs::line::Level;
 use raftsman_logs::model::UnixNanos;
 use raftsman_logs::search::api::{SourceKind, parse_time, unix_nanos};
 use raftsman_logs::search::{Instance, Query, is_pod_pattern};
 use regex::bytes::Regex;
+use std::convert::Infallible;
 use std::io::IsTerminal as _;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -73,7 +75,7 @@ pub struct LogsOptions {
     /// Print the logs of raftsman itself instead of those of containers; --node selects a host
     #[arg(long, conflicts_with = "what")]
     hosts: bool,
-    /// Print only lines before this time (RFC 3339), or older than this duration
+    /// Print only lines before this time (RFC 3339, or a local date and time), or older than this duration
     #[arg(long, value_name = "TIME", value_parser = parse_until, conflicts_with = "follow")]
     until: Option<UnixNanos>,
     /// Print only the newest N matching lines of all containers together
@@ -105,10 +107,10 @@ pub struct LogsOptions {
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     tail: Option<i64>,
     /// Print only lines newer than this duration, such as 10s, 3h or 1d
-    #[arg(long, value_name = "DURATION", value_parser = parse_age)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_days)]
     pub(super) since: Option<Duration>,
-    /// Print only lines after this time (RFC 3339)
-    #[arg(long, value_name = "TIME")]
+    /// Print only lines after this time (RFC 3339, or a local date and time)
+    #[arg(long, value_name = "TIME", value_parser = complete_time)]
     pub(super) since_time: Option<String>,
     /// Include a timestamp on each line
     #[arg(long)]
@@ -140,19 +142,24 @@ enum OutputFormat {
 }
 
 fn parse_until(text: &str) -> Result<UnixNanos, &'static str> {
-    let ago = || unix_nanos(Timestamp::now()).checked_sub(parse_age(text).ok()?.as_nanos().try_into().ok()?);
-    parse_time(text).or_else(ago).ok_or("expected a time such as 2026-01-02T15:04:05Z, or a duration such as 10m")
+    let ago = || unix_nanos(Timestamp::now()).checked_sub(parse_days(text).ok()?.as_nanos().try_into().ok()?);
+
+    parse_time(text)
+        .or_else(|| parse_local_time(text).map(unix_nanos))
+        .or_else(ago)
+        .ok_or("expected a time such as 2026-01-02T15:04:05Z, a date, or a duration such as 10m")
 }
 
-/// A duration that may begin with days, such as `1d12h`.
-fn parse_age(text: &str) -> Result<Duration, &'static str> {
-    let with_days = || {
-        let (days, rest) = text.split_once('d')?;
-        let days = Duration::try_from_secs_f64(days.parse::<f64>().ok()? * 86_400.0).ok()?;
-        if rest.is_empty() { Some(days) } else { days.checked_add(parse_duration(rest).ok()?) }
-    };
+/// Completes a local time, because the API takes only RFC 3339. Anything else is left for the query to reject.
+fn complete_time(text: &str) -> Result<String, Infallible> {
+    let local = parse_local_time(text).filter(|_| parse_time(text).is_none());
 
-    parse_duration(text).ok().or_else(with_days).ok_or("expected a duration such as 10s, 1h30m or 2d")
+    Ok(local.map_or_else(|| text.to_owned(), |time| time.to_string()))
+}
+
+/// A time without an offset, in this machine's zone. A date alone means its first moment.
+fn parse_local_time(text: &str) -> Option<Timestamp> {
+    TimeZone::system().to_timestamp(text.parse().ok()?).ok()
 }
 
 fn parse_pattern(text: &str) -> Result<Regex, regex::Error> {

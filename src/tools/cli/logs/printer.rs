@@ -2,6 +2,7 @@
 
 use crate::logs::LogsOptions;
 use crate::logs::escaping::Escaping;
+use crate::logs::event_line;
 use crate::logs::search::colorize;
 use raftsman_client::output::escape;
 use raftsman_logs::line::Level;
@@ -90,7 +91,12 @@ impl<'a> Printer<'a> {
         }
 
         let mut text = if self.options.timestamps { format!("{} ", line.time).into_bytes() } else { Vec::new() };
-        text.extend_from_slice(&line.bytes());
+        let is_event = source.stream.source == SourceKind::Events;
+        match is_event.then(|| event_line::format(&line.text)).flatten() {
+            Some(event) => text.extend_from_slice(event.as_bytes()),
+            None => text.extend_from_slice(&line.bytes()),
+        }
+
         let is_whole_log = self.options.pod_name().is_some() && !self.options.searches_retained_logs();
         if !(is_whole_log && line.partial) {
             text.push(b'\n');

@@ -11,7 +11,7 @@ use std::time::Duration;
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ConnectError {
     /// No master was reachable.
-    #[error("no master is reachable: {}; run `raftsman up` to start a local cluster, or `systemctl start raftsman` on a master's machine", .tried.join("; "))]
+    #[error("{}; run `raftsman up` to start a local cluster, or `systemctl start raftsman` on a master's machine", unreachable_text(.tried))]
     Unreachable {
         /// Each server with its error.
         tried: Vec<String>,
@@ -52,6 +52,16 @@ fn innermost_text(error: &kube::Error) -> String {
     let text = root_cause(error).to_string();
 
     if text.is_empty() { error_chain(error) } else { text }
+}
+
+/// With `--server` or the context of one master, nothing is known about the others.
+fn unreachable_text(tried: &[String]) -> String {
+    match tried {
+        [only] => format!(
+            "cannot reach {only}; no other master was tried, so choose one with --server or --context if there is any"
+        ),
+        all => format!("no master is reachable: {}", all.join("; ")),
+    }
 }
 
 fn pending_write_note(is_write: &bool) -> &'static str {
@@ -181,6 +191,16 @@ fn hint(reason: &str, message: &str) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn one_dead_master_says_nothing_about_the_others() {
+        let text = |tried: &[&str]| {
+            ConnectError::Unreachable { tried: tried.iter().map(|&server| server.to_owned()).collect() }.to_string()
+        };
+
+        assert!(text(&["m1: refused"]).starts_with("cannot reach m1: refused; no other master was tried"));
+        assert!(text(&["m1: refused", "m2: refused"]).starts_with("no master is reachable: m1: refused; m2: refused"));
+    }
 
     #[test]
     fn a_role_is_suggested_only_if_authorization_failed() {

@@ -15,6 +15,7 @@ mod overrides;
 mod selected;
 #[cfg(test)]
 mod tests;
+mod token;
 
 pub use access::Access;
 pub use admin::admin_kubeconfig;
@@ -25,6 +26,7 @@ pub use merge::merged;
 pub use options::Target;
 pub use overrides::Overrides;
 pub use selected::SelectedCluster;
+pub use token::token_kubeconfig;
 
 /// Name of the kubeconfig extension on a cluster entry that lists all masters: `{"servers": ["https://…", …]}`.
 pub const MASTERS_EXTENSION: &str = "raftsman.io/masters";
