@@ -124,13 +124,22 @@ impl Browser {
 
     /// Waits until the element shows `text`, and returns how long that took.
     pub(super) fn wait_for_text(&self, selector: &str, text: &str) -> Result<Duration> {
+        self.wait_until(selector, &format!("does not show {text:?}"), |actual| actual.contains(text))
+    }
+
+    /// Waits until the element no longer shows `text`.
+    pub(super) fn wait_until_gone(&self, selector: &str, text: &str) -> Result<()> {
+        self.wait_until(selector, &format!("still shows {text:?}"), |actual| !actual.contains(text)).map(drop)
+    }
+
+    fn wait_until(&self, selector: &str, failure: &str, is_reached: impl Fn(&str) -> bool) -> Result<Duration> {
         let start = Instant::now();
         loop {
             let actual = self.text(selector)?;
-            if actual.contains(text) {
+            if is_reached(&actual) {
                 return Ok(start.elapsed());
             }
-            ensure!(start.elapsed() < PAGE_TIMEOUT, "{selector} does not show {text:?}; it shows: {actual}");
+            ensure!(start.elapsed() < PAGE_TIMEOUT, "{selector} {failure}; it shows: {actual}");
             std::thread::sleep(Duration::from_millis(50));
         }
     }

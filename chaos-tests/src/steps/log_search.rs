@@ -90,7 +90,9 @@ fn check_filters(c: &Cluster, namespace: &str) -> Result<()> {
     ensure!(log.lines().eq(LINES), "the deleted pod's log: {log:?}");
 
     c.raftsman(&format!("logs -n {namespace} absent"))?.expect_failure("not found")?;
-    c.wait("the pod's Events", WAIT_TIMEOUT, || Ok(search("--events --field reason=Started")?.contains("writer")))?;
+    c.wait("the pod's Events", WAIT_TIMEOUT, || {
+        Ok(search("--events --field reason=Started")?.contains("Normal Started pod/writer"))
+    })?;
     ensure!(c.raftsman("logs --hosts --node m1 --limit 1")?.ok()?.starts_with("[m1] "), "m1 has no log");
     Ok(())
 }

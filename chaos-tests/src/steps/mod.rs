@@ -1,6 +1,7 @@
 //! The end-to-end steps, in order. Each starts from the state that the previous one left, and leaves behind only what
 //! the next one needs.
 
+mod access;
 mod addons;
 mod api_extensions;
 mod api_sla;
@@ -18,6 +19,7 @@ mod controllers;
 mod counter_pod;
 mod csi;
 mod dashboard;
+mod dashboard_failures;
 mod deploy;
 mod device_plugin;
 mod devices;
@@ -255,6 +257,7 @@ fn life() -> Vec<(&'static str, Step)> {
         ("api: an aggregated API group", api_extensions::aggregated_api),
         ("autoscaling: custom and external metrics from an adapter", autoscaling::by_metrics),
         ("api: a pod's token is limited by its role", service_accounts::tokens),
+        ("access: a kubeconfig for one namespace is granted and revoked", access::grant_and_revoke),
         ("api: the kubelet API delegates authorization", kubelet_api::access),
         ("api: a pod gets its certificate from a signer", certificates::pod_certificate),
         ("api: a quota holds under fifty concurrent clients", quota::concurrent_creates),
@@ -276,6 +279,10 @@ fn deaths() -> Vec<(&'static str, Step)> {
         ("history: lists and watches resume on another master", history::survives_restart),
         ("failover: masters are killed", failover::masters),
         ("dashboard: stays usable while the leader dies", dashboard::user_session),
+        (
+            "dashboard: no all-clear while a host, the quorum or the token is lost",
+            dashboard_failures::gives_no_false_all_clear,
+        ),
         ("upgrade: the procedure only, with the same binary on both sides", upgrade::with_same_binary),
         ("local: status, kubeconfig, and up restarts hosts that are down", local::lifecycle),
         ("local: an unsuitable machine gets a one-line error", local::preflight_errors),

@@ -111,7 +111,6 @@ fn resolve(
 mod tests {
     use super::super::inventory::test_pod;
     use super::*;
-    use serde::{Serialize, Serializer};
     use serde_json::json;
 
     #[test]
