@@ -70,6 +70,7 @@ impl<'a> Printer<'a> {
     }
 
     pub(super) fn print(&mut self, line: &Line) -> io::Result<()> {
+        let is_whole_log = self.prints_whole_log();
         let Some(source) = self.sources.get_mut(&line.stream).filter(|source| source.remaining_bytes > 0) else {
             return Ok(());
         };
@@ -97,7 +98,6 @@ impl<'a> Printer<'a> {
             None => text.extend_from_slice(&line.bytes()),
         }
 
-        let is_whole_log = self.options.pod_name().is_some() && !self.options.searches_retained_logs();
         if !(is_whole_log && line.partial) {
             text.push(b'\n');
         }
@@ -111,6 +111,17 @@ impl<'a> Printer<'a> {
         }
 
         self.escaping.write(&mut self.out, &source.label, &text)
+    }
+
+    /// Whether a named pod's whole log was printed, and came from another node than `host`.
+    pub(super) fn has_whole_log_without(&self, host: &str) -> bool {
+        self.prints_whole_log()
+            && !self.sources.is_empty()
+            && self.sources.values().all(|source| source.stream.node != host)
+    }
+
+    fn prints_whole_log(&self) -> bool {
+        self.options.pod_name().is_some() && !self.options.searches_retained_logs()
     }
 
     pub(super) fn print_counts(&mut self, counts: &Counts) -> io::Result<()> {

@@ -7,7 +7,7 @@ use anyhow::{anyhow, bail};
 use futures::FutureExt as _;
 use jiff::Timestamp;
 use raftsman_client::connect::{ClientError, Cluster};
-use raftsman_client::output::{ErrorReporter, exit_on_write_error};
+use raftsman_client::output::{ErrorReporter, escape, exit_on_write_error};
 use raftsman_logs::model::{Channel, UnixNanos};
 use raftsman_logs::search::Query;
 use raftsman_logs::search::api::{Counts, Frame, Line, SEARCH_PATH, Warning, parse_time, unix_nanos};
@@ -160,7 +160,14 @@ impl Search<'_> {
 
             self.flush();
             for Warning { host, message, .. } in self.warnings.drain(..) {
-                self.errors.report(&anyhow!("lines of {host} may be missing: {message}"));
+                if self.printer.has_whole_log_without(&host) {
+                    eprintln!(
+                        "{}",
+                        escape(&format!("Host {host} was not searched for another pod of this name: {message}"))
+                    );
+                } else {
+                    self.errors.report(&anyhow!("lines of {host} may be missing: {message}"));
+                }
             }
             if !self.query.follow {
                 return Ok(Some(Outcome::Searched { has_lines: self.has_matches(), code: self.errors.exit_code() }));
