@@ -2,7 +2,6 @@
 
 import { signal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
-import { refusalState, type SourceState } from '../model/coverage';
 import { keyOf, type Meta, type Thing } from '../model/object';
 import { DETAILED_PATHS } from '../model/row_details';
 import { type Column, type Row, rowsOf, type Table } from '../model/table';
@@ -79,10 +78,9 @@ export class Live<T extends Keyed> {
     });
   }
 
-  get sourceState(): SourceState {
-    if (this.refusal.value) return refusalState(this.refusal.value);
-    if (this.isInterrupted.value) return 'stale';
-    return this.state.value === 'live' ? 'current' : 'loading';
+  /** Whether the rows are only the last known ones. */
+  get isStale(): boolean {
+    return this.refusal.value ? this.refusal.value.code !== 403 : this.isInterrupted.value;
   }
 
   close(): void {

@@ -1,7 +1,6 @@
 /** The masters, told again whenever something about them has changed. */
 
 import { signal } from '@preact/signals';
-import { refusalState, type SourceState } from '../model/coverage';
 import type { Masters } from '../model/masters';
 import { pulse, recovered, whileHeard } from './link';
 import { lines, request } from './request';
@@ -45,10 +44,4 @@ export async function followMasters(session: AbortSignal): Promise<void> {
     mastersStale.value = !session.aborted;
     await recovered();
   }
-}
-
-export function mastersState(): SourceState {
-  if (mastersRefused.value) return refusalState(mastersRefused.value);
-  if (mastersStale.value) return 'stale';
-  return masters.value ? 'current' : 'loading';
 }

@@ -1,19 +1,15 @@
 /** Loads the summaries of pods and nodes, and refreshes them while the cluster is large. */
 
 import { useEffect, useState } from 'preact/hooks';
-import type { Thing } from '../model/object';
 import { isLarge, type NodeSummary, type PodSummary } from '../model/summary';
 import { whileHeard } from './link';
-import { json, JSON_TYPE } from './request';
+import { json } from './request';
 import { Refused } from './status';
 
 const SUMMARY = 'application/json;as=Summary;g=raftsman.io;v=v1';
 /** A watch would deliver every change of every pod, so summaries are polled. In milliseconds. */
 const REFRESH_INTERVAL = 10_000;
 const RETRY_DELAY = 1000;
-/** Numbers of unhealthy pods and of warnings to load. */
-const MAX_ROWS = 200;
-const MAX_WARNINGS = 500;
 
 export interface Loaded<T> {
   /** Absent if the request was refused. */
@@ -24,8 +20,6 @@ export interface Loaded<T> {
 export interface Summaries {
   pods: Loaded<PodSummary>;
   nodes: Loaded<NodeSummary>;
-  /** Loaded only for a large cluster, after the rest. */
-  warnings: Thing[];
   /** The last refresh failed. */
   isStale: boolean;
 }
@@ -42,23 +36,17 @@ async function load<T>(url: string, accept: string, signal: AbortSignal): Promis
 
 async function follow(within: string, signal: AbortSignal, publish: (summaries: Summaries) => void): Promise<void> {
   const sleep = (ms: number) => new Promise<void>((done) => setTimeout(done, ms));
-  let warnings: Thing[] = [];
-  let last: Summaries = { pods: { refusal: null }, nodes: { refusal: null }, warnings, isStale: true };
+  let last: Summaries = { pods: { refusal: null }, nodes: { refusal: null }, isStale: true };
   while (!signal.aborted) {
     try {
       const [pods, nodes] = await Promise.all([
-        load<PodSummary>(`${within}/pods?limit=${MAX_ROWS}`, SUMMARY, signal),
+        load<PodSummary>(`${within}/pods?limit=1`, SUMMARY, signal),
         load<NodeSummary>('/api/v1/nodes', SUMMARY, signal),
       ]);
       if (signal.aborted) return;
-      last = { pods, nodes, warnings, isStale: false };
+      last = { pods, nodes, isStale: false };
       publish(last);
       if (!isLarge(pods.value, nodes.value)) return;
-      const url = `${within}/events?fieldSelector=type%3DWarning&limit=${MAX_WARNINGS}`;
-      warnings = (await load<{ items: Thing[] }>(url, JSON_TYPE, signal)).value?.items ?? [];
-      if (signal.aborted) return;
-      last = { ...last, warnings };
-      publish(last);
       do await sleep(REFRESH_INTERVAL);
       while (document.hidden && !signal.aborted);
     } catch {

@@ -1,7 +1,6 @@
 /** What matters of an object, by its kind: a line each. The rest is in its YAML. */
 
-import { at, list, text, type Thing } from './object';
-import { lastSeen } from './problems';
+import { at, lastSeen, list, text, type Thing } from './object';
 import { bytes, quantity } from './quantity';
 import type { Route } from './route';
 

@@ -14,14 +14,12 @@ export interface Master {
   reason?: string;
   /** Why it did not answer. */
   error?: string;
-  /** Its failing tasks, such as backups and log sinks. */
-  warnings?: string[];
+  /** Its last good backup in each destination. */
+  backups?: { destination: string; ageSeconds: number | null; overdue: boolean }[] | null;
   version?: string;
   applied?: number;
   revision?: number;
-  certificateDays?: number;
   diskFree?: number;
-  diskTotal?: number;
 }
 
 export interface Masters {

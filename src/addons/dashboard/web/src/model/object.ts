@@ -64,3 +64,9 @@ export function selectorText(selector: unknown): string {
   });
   return [...equal, ...rules.filter((rule) => rule !== undefined)].join(',');
 }
+
+/** When an Event last occurred, in milliseconds. */
+export function lastSeen(event: Thing): number {
+  const times = [at(event, 'series', 'lastObservedTime'), event.lastTimestamp, event.deprecatedLastTimestamp, event.eventTime, event.metadata.creationTimestamp];
+  return Date.parse(String(times.find(Boolean) ?? '')) || 0;
+}

@@ -1,7 +1,7 @@
 /** Where in the page one is, as the address has it after `#`. */
 
 export interface Route {
-  /** `overview`, `kinds`, `new`, `logs`, `federation`, or a kind's id. */
+  /** `overview`, `kinds`, `new`, `logs`, `volumes`, `federation`, or a kind's id. */
   page: string;
   /** Of an object; empty: the collection. */
   name: string;

@@ -1,8 +1,6 @@
 /** What a table row needs of its object, because the server's cells lack it. Only this is kept of the object. */
 
-import { at, list, text, type Thing } from './object';
-import { explain } from './pod';
-import { lastSeen } from './problems';
+import { at, lastSeen, list, text, type Thing } from './object';
 
 export interface RowDetails {
   /** By column name, the time whose age the column shows. The server's cells give the age only when the row was sent. */
@@ -15,9 +13,6 @@ export interface PodDetails {
   isReady: boolean;
   /** Until this time, the pod counts as crashing even while it runs. */
   crashingUntil: number;
-  /** Warnings from before this time are about an earlier phase or run. */
-  causesSince: number;
-  why: string;
 }
 
 /** The collections whose rows need their objects. */
@@ -49,9 +44,8 @@ function podDetails(pod: Thing): RowDetails {
 
   const isReady = list(pod, 'status', 'conditions').some((condition) => text(condition, 'type') === 'Ready' && text(condition, 'status') === 'True');
   const crashingUntil = Math.max(0, ...statuses.map(crashLoopEnd));
-  const causesSince = Math.max(timeAt(pod, 'status', 'startTime'), ...lastRuns.map((run) => timeAt(run, 'startedAt')));
 
-  return { times: { Restarts: lastRestart }, pod: { isReady, crashingUntil, causesSince, why: explain(pod) } };
+  return { times: { Restarts: lastRestart }, pod: { isReady, crashingUntil } };
 }
 
 /** When a running container will have outlived its crash loop. Returns 0 if it is in none. */

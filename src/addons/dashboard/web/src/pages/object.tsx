@@ -63,7 +63,7 @@ export function ObjectPage({ kind }: { kind: Kind }) {
         {owner && <> by {above ? <a href={to({ page: idOf(above), namespace: above.namespaced ? namespace : '', name: owner.name })}>{owner.kind} {owner.name}</a> : `${owner.kind} ${owner.name}`}</>}
         {item.meta.deletionTimestamp && <strong>; Terminating</strong>}
       </p>
-      <StaleNotice state={live.sourceState} />
+      <StaleNotice isStale={live.isStale} />
       <nav class="tabs" aria-label={`Tabs for ${name}`}>
         {tabs.map(([part, title]) => (
           <a key={part} href={to({ page: id, namespace, name, tab: part })} aria-current={tab === part ? 'page' : undefined}>{title}</a>

@@ -20,6 +20,7 @@ import { NewPage } from './new';
 import { ObjectPage } from './object';
 import { Overview } from './overview';
 import { SignIn } from './sign_in';
+import { VolumesPage } from './volumes';
 
 /** Who asks is found out as soon as the master can tell. */
 async function begin(): Promise<void> {
@@ -85,6 +86,7 @@ function Shown() {
   if (page === 'overview') return <Overview />;
   if (page === 'kinds') return <KindsPage />;
   if (page === 'logs') return <LogsPage />;
+  if (page === 'volumes') return <VolumesPage />;
   if (page === 'new') return <NewPage />;
   if (page === 'federation' && kinds.value.length) {
     const works = kindNamed(WORKS);

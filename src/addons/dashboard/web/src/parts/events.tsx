@@ -1,6 +1,5 @@
 import { useObjects } from '../api/live';
-import { text, type Thing } from '../model/object';
-import { lastSeen } from '../model/problems';
+import { lastSeen, text, type Thing } from '../model/object';
 import { span } from '../model/time';
 import { now } from '../state';
 import { Mark } from './mark';

@@ -14,7 +14,7 @@ const SECTIONS: [string, [string, string][]][] = [
     ['cronjobs.batch', 'CronJobs'],
   ]],
   ['Network', [['services', 'Services'], ['ingresses.networking.k8s.io', 'Ingresses'], ['networkpolicies.networking.k8s.io', 'NetworkPolicies']]],
-  ['Storage', [['persistentvolumeclaims', 'PersistentVolumeClaims'], ['persistentvolumes', 'PersistentVolumes'], ['storageclasses.storage.k8s.io', 'StorageClasses']]],
+  ['Storage', [['volumes', 'Volumes and backups'], ['persistentvolumeclaims', 'PersistentVolumeClaims'], ['persistentvolumes', 'PersistentVolumes'], ['storageclasses.storage.k8s.io', 'StorageClasses']]],
   ['Configuration', [['configmaps', 'ConfigMaps'], ['secrets', 'Secrets']]],
   ['Cluster', [['events', 'Events'], ['namespaces', 'Namespaces'], ['kinds', 'API resources'], ['new', 'Create…']]],
 ];

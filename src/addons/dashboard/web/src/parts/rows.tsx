@@ -51,5 +51,5 @@ export function Rows({ kind, namespace, query, filter = '', inline, none, counte
       inline={inline}
     />
   );
-  return <><StaleNotice state={live.sourceState} />{table}</>;
+  return <><StaleNotice isStale={live.isStale} />{table}</>;
 }

@@ -1,0 +1,34 @@
+import { expect, test } from 'vitest';
+import type { Thing } from './object';
+import { claimRows, type Listing } from './volumes';
+
+const CLAIM: Thing = { metadata: { namespace: 'shop', name: 'db', uid: 'claim' }, spec: { volumeName: 'pv' } };
+
+function volume(uid: string, claimUid = 'claim'): Thing {
+  return { metadata: { name: 'pv', uid }, spec: { claimRef: { uid: claimUid }, csi: { driver: 'local-path.raftsman.io', volumeAttributes: { node: 'n1' } } } };
+}
+
+const LISTING: Listing = {
+  runs: ['1', '2'].map((id) => ({ id, requested: Number(id), finished: 3, uncovered: [] })),
+  copies: [
+    { run: '2', volume: { uid: 'old' }, quality: 'Partial', reason: 'a file is unreadable' },
+    { run: '1', volume: { uid: 'old' }, quality: 'Consistent', reason: '' },
+  ],
+};
+
+test('a claim shows its newest copy, and the age of its newest consistent one', () => {
+  const backup = { tone: 'bad', word: 'partial', why: 'a file is unreadable', consistentAt: '1970-01-01T00:00:01.000Z' };
+
+  expect(claimRows([CLAIM], [volume('old')], LISTING)).toMatchObject([{ node: 'n1', backup }]);
+});
+
+test('the copies of another volume are no backup', () => {
+  for (const other of [volume('new'), volume('old', 'another claim')]) {
+    expect(claimRows([CLAIM], [other], LISTING)[0]?.backup).toMatchObject({ word: 'none', consistentAt: undefined });
+  }
+});
+
+test('what the user may not read is unknown', () => {
+  expect(claimRows([CLAIM], undefined, LISTING)[0]?.backup.word).toBe('unknown');
+  expect(claimRows([CLAIM], [volume('old')], undefined)[0]?.backup.word).toBe('unknown');
+});
