@@ -34,7 +34,7 @@ pub(crate) fn is_superuser() -> bool {
 }
 
 fn xattr_names(location: &Path) -> io::Result<Vec<Vec<u8>>> {
-    match rustix::fs::llistxattr(location, &mut [0_u8; 0][..]) {
+    match rustix::fs::llistxattr_query(location) {
         Ok(0) | Err(Errno::NOTSUP) => return Ok(Vec::new()),
         Ok(_) => {}
         Err(error) => return Err(error.into()),
