@@ -4,6 +4,7 @@
 #![allow(unsafe_code, reason = "system calls that nix lacks: this crate is their safe wrapper")]
 
 mod allocator;
+mod block;
 mod clock;
 mod environment;
 mod fragmentation;
@@ -21,7 +22,9 @@ mod priority;
 mod process;
 mod proctitle;
 mod readiness;
+mod reclaim;
 mod remove;
+mod shared_memory;
 mod sockets;
 mod tcp_queue;
 mod tcp_rto;
@@ -30,6 +33,9 @@ mod userns;
 
 pub use allocator::{
     pin_malloc_thresholds, purge_heap_in_background, purge_heap_on_free, restore_transparent_huge_pages,
+};
+pub use block::{
+    configure_loop_device, free_loop_device, freeze_file_system, grow_ext4, refresh_loop_capacity, thaw_file_system,
 };
 pub use clock::{boottime, sleep_until};
 pub use environment::take_env_var;
@@ -61,7 +67,9 @@ pub use process::{
 };
 pub use proctitle::set_process_title;
 pub use readiness::register;
+pub use reclaim::{lock_used_memory, set_io_flusher};
 pub use remove::remove_tree;
+pub use shared_memory::SharedMemory;
 pub use sockets::{bind_listener, connect_path, loopback_up, recv_with_fds, send_with_fds};
 pub use tcp_queue::unacknowledged_bytes;
 pub use tcp_rto::cap_tcp_rto;
