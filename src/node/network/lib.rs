@@ -28,6 +28,7 @@ pub mod survey;
 mod tunnel;
 mod vip;
 
+pub use dns::port_mapping::LISTEN_PORT as RESOLVER_PORT;
 pub use dns::{ResolverLauncher, process as resolver, stop as end_resolver};
 pub use federation::TUNNEL_PORT as FEDERATION_TUNNEL_PORT;
 pub use links::check_backend_support;

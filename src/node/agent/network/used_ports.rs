@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn own_resolver_leaves_port_53_free() {
+    fn a_socket_on_the_dns_address_does_not_count() {
         let dns_ip = Some(IpAddr::from([10, 96, 0, 10]));
 
         assert_eq!(server_port("0: 0A00600A:0035 00000000:0000 07", "07", dns_ip), None);

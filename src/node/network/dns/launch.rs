@@ -1,7 +1,7 @@
 //! Finds the running resolver process, or starts one.
 
 use crate::dns::process;
-use crate::dns::protocol::{self, ControlRequest, ControlResponse};
+use crate::dns::protocol::{self, ControlRequest, ControlResponse, ResolverConfig};
 use crate::interface::{ControlError, NetworkError, ResolverError};
 use crate::links::Namespace;
 use socket2::{Domain, Protocol, Socket, Type};
@@ -68,15 +68,27 @@ impl ResolverLauncher {
         if client.is_running(&self.program)? { Ok(Some(client)) } else { Err(ControlError::OtherBinary) }
     }
 
-    /// Starts a resolver process that listens on `address` in `namespace`.
-    pub async fn start(&self, namespace: &Namespace, address: SocketAddr) -> Result<ControlClient, NetworkError> {
+    /// Whether a resolver runs that rejects `config` for its address. Any other takes it over.
+    pub(super) async fn listens_elsewhere(&self, config: ResolverConfig) -> bool {
+        let Ok(mut client) = ControlClient::open(&self.directory) else {
+            return false;
+        };
+
+        matches!(client.call(&ControlRequest::Names(config)).await, Err(ControlError::Rejected(_)))
+    }
+
+    /// Starts a resolver process in `namespace`.
+    pub(super) async fn start(
+        &self,
+        namespace: &Namespace,
+        sockets: DnsSockets,
+    ) -> Result<ControlClient, NetworkError> {
         let program = self.program.clone();
         let directory = self.directory.clone();
         let arguments = self.arguments();
 
         let start = move || {
-            let DnsSockets { udp, tcp } =
-                bind_dns_sockets_with_retry(address).map_err(|cause| ResolverError::Listen { address, cause })?;
+            let DnsSockets { udp, tcp, .. } = sockets;
             let control =
                 bind_control_socket(&directory).map_err(|source| ResolverError::ControlSocket { directory, source })?;
 
@@ -198,37 +210,41 @@ fn bind_control_socket(directory: &Path) -> io::Result<OwnedFd> {
     Ok(listener.into())
 }
 
-struct DnsSockets {
+/// The sockets on which a resolver serves. Queries wait in them until it does.
+pub(super) struct DnsSockets {
+    pub address: SocketAddr,
     udp: OwnedFd,
     tcp: OwnedFd,
 }
 
-/// Retries on `AddrInUse`: a resolver that has just exited may hold the address briefly.
-fn bind_dns_sockets_with_retry(address: SocketAddr) -> io::Result<DnsSockets> {
-    let start = std::time::Instant::now();
-    loop {
-        match bind_dns_sockets(address) {
-            Err(error) if error.kind() == io::ErrorKind::AddrInUse && start.elapsed() < BIND_RETRY_TIMEOUT => {
-                std::thread::sleep(Duration::from_millis(10));
+impl DnsSockets {
+    /// Retries on `AddrInUse`: a resolver that has just exited may hold the address briefly.
+    pub fn bind_with_retry(address: SocketAddr) -> Result<Self, ResolverError> {
+        let start = std::time::Instant::now();
+        loop {
+            match Self::bind(address) {
+                Err(error) if error.kind() == io::ErrorKind::AddrInUse && start.elapsed() < BIND_RETRY_TIMEOUT => {
+                    std::thread::sleep(Duration::from_millis(10));
+                }
+                result => return result.map_err(|cause| ResolverError::Listen { address, cause }),
             }
-            result => return result,
         }
     }
-}
 
-fn bind_dns_sockets(address: SocketAddr) -> io::Result<DnsSockets> {
-    let udp = Socket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))?;
-    // A large buffer absorbs bursts of queries.
-    udp.set_recv_buffer_size(1 << 20)?;
+    pub fn bind(address: SocketAddr) -> io::Result<Self> {
+        let udp = Socket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))?;
+        // A large buffer absorbs bursts of queries.
+        udp.set_recv_buffer_size(1 << 20)?;
 
-    let tcp = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
-    tcp.set_reuse_address(true)?;
+        let tcp = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
+        tcp.set_reuse_address(true)?;
 
-    for socket in [&udp, &tcp] {
-        socket.set_nonblocking(true)?;
-        socket.bind(&address.into())?;
+        for socket in [&udp, &tcp] {
+            socket.set_nonblocking(true)?;
+            socket.bind(&address.into())?;
+        }
+        tcp.listen(128)?;
+
+        Ok(Self { address, udp: udp.into(), tcp: tcp.into() })
     }
-    tcp.listen(128)?;
-
-    Ok(DnsSockets { udp: udp.into(), tcp: tcp.into() })
 }

@@ -8,6 +8,7 @@ mod forwarder;
 mod launch;
 mod lookup;
 mod metrics;
+pub mod port_mapping;
 pub mod process;
 mod protocol;
 mod resolver;
@@ -21,4 +22,4 @@ mod upstream;
 mod wire;
 
 pub use launch::{ResolverLauncher, stop};
-pub use resolver::{PORT, Resolver};
+pub use resolver::{Binding, PORT, Resolver};

@@ -1,6 +1,7 @@
 //! The agent's side of the resolver: supervises the resolver process and keeps it up to date.
 
-use crate::dns::launch::{ControlClient, ResolverLauncher};
+use crate::dns::launch::{ControlClient, DnsSockets, ResolverLauncher};
+use crate::dns::port_mapping::LISTEN_PORT;
 use crate::dns::protocol::{ControlRequest, ResolverConfig};
 use crate::dns::table_owner;
 use crate::interface::{
@@ -15,6 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 
+/// The port to which clients send.
 pub const PORT: u16 = 53;
 /// Delay before retrying after the process failed to start.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
@@ -22,10 +24,22 @@ const RESTART_DELAY: Duration = Duration::from_secs(1);
 /// Handle to the node's resolver. Dropping it leaves the process running.
 pub struct Resolver {
     launcher: ResolverLauncher,
+    namespace: Namespace,
     commands: mpsc::UnboundedSender<(Command, oneshot::Sender<Result<(), NetworkError>>)>,
 }
 
+/// Who has the resolver's sockets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Binding {
+    /// They were just bound, and wait for a process.
+    New,
+    /// A process has them, or will find out that another program does.
+    Existing,
+}
+
 enum Command {
+    /// Keep these sockets for the next process.
+    Reserve(DnsSockets),
     Configure(ResolverConfig),
     Services(ServiceUpdate),
     Tenants(Vec<(IpAddr, String)>),
@@ -39,7 +53,8 @@ impl Resolver {
         let (commands, receiver) = mpsc::unbounded_channel();
         let supervisor = ProcessSupervisor {
             launcher: launcher.clone(),
-            namespace,
+            namespace: namespace.clone(),
+            reserved: None,
             config: None,
             services: None,
             tenants: Vec::new(),
@@ -47,7 +62,24 @@ impl Resolver {
             client: None,
         };
         task::spawn(supervisor.run(receiver));
-        Self { launcher, commands }
+        Self { launcher, namespace, commands }
+    }
+
+    /// Binds the sockets for the next process, unless the running one has them. The node's DNS address must be assigned.
+    ///
+    /// # Errors
+    /// Another program has the port, while a resolver serves on a different one. That resolver is left running.
+    pub async fn bind(&self, node: &NodeNetwork) -> Result<Binding, NetworkError> {
+        let config = resolver_config(node);
+        let address = config.address;
+
+        match self.namespace.run(move || Ok(DnsSockets::bind(address))).await? {
+            Ok(sockets) => self.send_command(Command::Reserve(sockets)).await.map(|()| Binding::New),
+            Err(cause) if self.launcher.listens_elsewhere(config).await => {
+                Err(ResolverError::Listen { address, cause }.into())
+            }
+            Err(_) => Ok(Binding::Existing),
+        }
     }
 
     /// Serves DNS on the node's DNS address, which must already be assigned.
@@ -55,19 +87,7 @@ impl Resolver {
     /// # Errors
     /// The address is in use, or the process cannot be started.
     pub async fn configure(&self, node: &NodeNetwork) -> Result<(), NetworkError> {
-        let mut external_dns = node.external_dns.clone();
-        // Forwarding to this resolver itself would loop.
-        for servers in external_dns.stub_domains.values_mut().chain([&mut external_dns.upstreams]) {
-            servers.retain(|server| server.ip() != node.dns_ip);
-        }
-
-        let config = ResolverConfig {
-            address: SocketAddr::new(node.dns_ip, PORT),
-            domain: node.cluster_domain.clone(),
-            ranges: node.families.iter().flat_map(|family| [family.service_cidr, family.cluster_cidr]).collect(),
-            outside: external_dns,
-        };
-        self.send_command(Command::Configure(config)).await
+        self.send_command(Command::Configure(resolver_config(node))).await
     }
 
     pub async fn set_services(&self, services: ServiceUpdate) -> Result<(), NetworkError> {
@@ -97,10 +117,27 @@ impl Resolver {
     }
 }
 
+fn resolver_config(node: &NodeNetwork) -> ResolverConfig {
+    let mut external_dns = node.external_dns.clone();
+    // Forwarding to this resolver itself would loop.
+    for servers in external_dns.stub_domains.values_mut().chain([&mut external_dns.upstreams]) {
+        servers.retain(|server| server.ip() != node.dns_ip);
+    }
+
+    ResolverConfig {
+        address: SocketAddr::new(node.dns_ip, LISTEN_PORT),
+        domain: node.cluster_domain.clone(),
+        ranges: node.families.iter().flat_map(|family| [family.service_cidr, family.cluster_cidr]).collect(),
+        outside: external_dns,
+    }
+}
+
 /// Executes commands, and restarts the process if it exits unexpectedly.
 struct ProcessSupervisor {
     launcher: ResolverLauncher,
     namespace: Namespace,
+    /// Bound ahead of the next process.
+    reserved: Option<DnsSockets>,
     config: Option<ResolverConfig>,
     services: Option<BTreeMap<ServiceKey, Arc<ServiceEntry>>>,
     tenants: Vec<(IpAddr, String)>,
@@ -142,6 +179,10 @@ impl ProcessSupervisor {
 
     async fn handle(&mut self, command: Command) -> Result<(), NetworkError> {
         let request = match command {
+            Command::Reserve(sockets) => {
+                self.reserved = Some(sockets);
+                return Ok(());
+            }
             Command::Configure(config) => {
                 if self.client.is_some() && self.config.as_ref() == Some(&config) {
                     return Ok(());
@@ -159,6 +200,7 @@ impl ProcessSupervisor {
                 ControlRequest::Tenants(tenants)
             }
             Command::Stop => {
+                self.reserved = None;
                 self.config = None;
                 self.services = None;
                 self.client = None;
@@ -223,7 +265,12 @@ impl ProcessSupervisor {
         }
 
         self.launcher.stop().await;
-        let client = self.launcher.start(&self.namespace, config.address).await?;
+        let sockets = match self.reserved.take().filter(|sockets| sockets.address == config.address) {
+            Some(sockets) => sockets,
+            None => self.namespace.run(move || Ok(DnsSockets::bind_with_retry(config.address)?)).await?,
+        };
+
+        let client = self.launcher.start(&self.namespace, sockets).await?;
         let initialize_error =
             |source| ResolverError::Initialize { directory: self.launcher.directory.clone(), source };
         self.client = Some(send_all(client, &requests).await.map_err(initialize_error)?);

@@ -1,8 +1,8 @@
 //! Applies NetworkPolicy isolation to a pod from before its interface is created until after it is removed.
 
 use super::{LinuxConfig, LinuxNetwork};
-use crate::dns::table_owner;
-use crate::interface::{ClusterHosts, NetworkError};
+use crate::dns::{Binding, table_owner};
+use crate::interface::{ClusterHosts, NetworkError, NodeNetwork};
 use crate::links::Namespace;
 use crate::policy::{OwnedTables, PolicyTables};
 use std::io;
@@ -29,6 +29,21 @@ pub(super) async fn open_owned_tables(
 }
 
 impl LinuxNetwork {
+    /// Starts or updates the resolver, and directs queries to it.
+    pub(super) async fn configure_resolver(&self, node: &NodeNetwork) -> Result<(), NetworkError> {
+        let address = node.dns_ip;
+        let map_port = async || self.with_policies(move |tables| tables.map_dns_port(address)).await;
+
+        // Queries move to the new sockets, and wait there, before a resolver of 0.2.0 closes those on port 53.
+        if self.resolver.bind(node).await? == Binding::New {
+            map_port().await?;
+        }
+        self.resolver.configure(node).await?;
+
+        // Only now has the resolver given up an owner socket that this agent failed to inherit.
+        map_port().await
+    }
+
     /// Updates everything that depends on the hosts. A failure of one part does not stop the others.
     pub(super) async fn protect_hosts(&self, hosts: Arc<ClusterHosts>) -> Result<(), NetworkError> {
         let masters = hosts.masters.clone();

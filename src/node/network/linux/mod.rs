@@ -284,7 +284,7 @@ impl Network for LinuxNetwork {
         };
         self.namespace.run(configure_conntrack).await?;
 
-        self.resolver.configure(node).await
+        self.configure_resolver(node).await
     }
 
     async fn set_hosts(&self, hosts: &ClusterHosts) -> Result<(), NetworkError> {

@@ -54,6 +54,13 @@ pub enum Header {
     Transport = 2,
 }
 
+/// The checksum that covers a port.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Checksum {
+    Tcp,
+    Udp,
+}
+
 /// The packet metadata that `meta` loads or stores.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MetaKey {
@@ -77,6 +84,12 @@ pub enum Expr {
         header: Header,
         offset: u32,
         len: u32,
+    },
+    /// Overwrites the port at `offset` in a TCP or UDP header, and corrects the checksum. Connection tracking is not involved.
+    PortSet {
+        sreg: u32,
+        offset: u32,
+        checksum: Checksum,
     },
     /// Loads a property of the packet.
     Meta {
@@ -204,7 +217,7 @@ impl Expr {
     /// The expression's name in the kernel.
     pub fn name(&self) -> &'static str {
         match self {
-            Self::Payload { .. } => "payload",
+            Self::Payload { .. } | Self::PortSet { .. } => "payload",
             Self::Meta { .. } | Self::MetaSet { .. } => "meta",
             Self::CtState { .. } | Self::CtStatus { .. } => "ct",
             Self::FibType { .. } | Self::FibReversePath { .. } => "fib",
@@ -235,6 +248,15 @@ impl Expr {
         match self {
             Self::Payload { dreg, header, offset, len } => {
                 a.be32(1, *dreg).be32(2, *header as u32).be32(3, *offset).be32(4, *len);
+            }
+            Self::PortSet { sreg, offset, checksum } => {
+                a.be32(5, *sreg).be32(2, Header::Transport as u32).be32(3, *offset).be32(4, 2);
+                match checksum {
+                    // An internet checksum, and its offset.
+                    Checksum::Tcp => a.be32(6, 1).be32(7, 16),
+                    // `NFT_PAYLOAD_L4CSUM_PSEUDOHDR`, which leaves a datagram that has no checksum without one.
+                    Checksum::Udp => a.be32(8, 1),
+                };
             }
             Self::Meta { dreg, key } => {
                 a.be32(1, *dreg).be32(2, *key as u32);

@@ -15,7 +15,7 @@ pub use attr::{Attrs, attribute, attributes};
 pub use conntrack::{Destination, Flow, FlowSelection, delete_flows, delete_flows_of};
 pub use error::NftError;
 pub use events::{TcpEvent, TcpEvents, established_flows};
-pub use expr::{Expr, Header, MetaKey, Verdict, reg};
+pub use expr::{Checksum, Expr, Header, MetaKey, Verdict, reg};
 pub use op::{
     BaseChain, ChainPolicy, Data, DataType, Element, Expiry, FilterHook, Hook, Op, Set, SetKind, parse_comment,
 };

@@ -4,6 +4,7 @@
 //! one. But the kernel deletes such a table when its socket is closed. So the node has each table twice: the ordinary
 //! one survives the death of all its processes, and the owned one survives a flush. A packet must pass both.
 
+use crate::dns::port_mapping;
 use crate::guard::Guard;
 use crate::interface::{IpFamily, NetworkError};
 use crate::nft::{BaseChain, Hook, NftSocket, Op};
@@ -23,6 +24,8 @@ pub struct OwnedTables {
     pub(super) tables: TableSet,
     /// The table with the Service table's check of source addresses, on which the policies of all nodes rely.
     source_table: String,
+    /// The table of the resolver's [port mapping](port_mapping). It has no ordinary copy.
+    dns_table: String,
     /// The families in which pods have addresses.
     pod_families: BTreeSet<IpFamily>,
     /// The families in which that table is known to exist.
@@ -46,6 +49,7 @@ impl OwnedTables {
         Ok(Self {
             tables: TableSet::new(&format!("{name}-policies-"), [handle()?, handle()?], guard),
             source_table: format!("{name}-sources"),
+            dns_table: format!("{name}-dns"),
             pod_families: BTreeSet::new(),
             checked_families: BTreeSet::new(),
             pod_prefix: pod_prefix.to_owned(),
@@ -91,15 +95,24 @@ impl OwnedTables {
         Ok(())
     }
 
+    /// Maps port 53 of `address` to the resolver's.
+    pub(super) fn map_dns_port(&mut self, address: IpAddr) -> Result<(), NetworkError> {
+        let result = self.socket.commit(IpFamily::of(address).into(), &self.dns_table, &port_mapping::table(address));
+        result.map_err(|error| NetworkError::kernel(format!("nf_tables table {}", self.dns_table), error))
+    }
+
     /// Deletes the tables.
     pub(super) fn teardown(&mut self) -> Result<(), NetworkError> {
         self.pod_families.clear();
         self.checked_families.clear();
 
         for family in IpFamily::BOTH {
-            // The lookup fails on a kernel without this family, which has no such table either.
-            if self.socket.has_table(family.into(), &self.source_table).unwrap_or(false) {
-                self.commit_source_table(family, &[Op::DeleteTable])?;
+            for table in [&self.source_table, &self.dns_table] {
+                // The lookup fails on a kernel without this family, which has no such table either.
+                if self.socket.has_table(family.into(), table).unwrap_or(false) {
+                    let result = self.socket.commit(family.into(), table, &[Op::DeleteTable]);
+                    result.map_err(|error| NetworkError::kernel(format!("nf_tables table {table}"), error))?;
+                }
             }
         }
 

@@ -52,6 +52,11 @@ impl PolicyTables {
         self.with_both(|tables| tables.for_each_family(|table| table.detach(uid)).and(tables.guard.detach(uid)))
     }
 
+    /// Maps port 53 of `address` to the resolver's. It is here because the owned tables share one socket.
+    pub fn map_dns_port(&mut self, address: IpAddr) -> Result<(), NetworkError> {
+        self.owned.map_dns_port(address)
+    }
+
     /// The addresses of tenants' pods, each with its namespace.
     pub fn tenant_addresses(&self) -> Vec<(IpAddr, String)> {
         self.ordinary.guard.tenant_addresses()

@@ -36,7 +36,7 @@ pub fn query_udp(from: &Netns, name: &str, kind: RecordType) -> Message {
     try_query_udp(from, name, kind).unwrap_or_else(|error| panic!("{name}: {error}"))
 }
 
-fn query_tcp(from: &Netns, name: &str, kind: RecordType) -> Message {
+pub fn query_tcp(from: &Netns, name: &str, kind: RecordType) -> Message {
     let packet = encode_query(name, kind);
     from.run(move || {
         let mut stream = TcpStream::connect("10.96.0.10:53").unwrap();

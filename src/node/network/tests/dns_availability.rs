@@ -1,13 +1,13 @@
 //! DNS keeps working across agent restarts, resolver crashes and upgrades, and upstream failures.
 
-use crate::cluster_dns::{addresses, query_udp, spawn_upstream, try_query_udp};
-use crate::lab::{Lab, Netns, OUTSIDE, external_dns_config, service};
+use crate::cluster_dns::{addresses, query_tcp, query_udp, spawn_upstream, try_query_udp};
+use crate::lab::{Lab, Netns, OUTSIDE, external_dns_config, run_optional_tool, service};
 use hickory_proto::rr::RecordType;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use raftsman_network::interface::Network;
 use raftsman_network::{LinuxConfig, LinuxNetwork};
-use std::net::UdpSocket;
+use std::net::{TcpListener, UdpSocket};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -31,6 +31,36 @@ async fn resolves_while_agent_is_down() {
     assert_eq!(lookup(&a.netns), ["10.96.1.2"], "the old records are served until the new agent sends the Services");
     lab.serve(&[service("web", "10.96.1.3", &[])]).await;
     assert_eq!(lookup(&a.netns), ["10.96.1.3"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_host_may_run_a_name_server_on_all_its_addresses() {
+    let mut lab = Lab::new(1).await;
+    let a = lab.pod(0, "a").await;
+    let bind_port_53 = || (UdpSocket::bind("0.0.0.0:53").unwrap(), TcpListener::bind("0.0.0.0:53").unwrap());
+    let (own_server, _listener) = lab.hosts[0].netns.run(bind_port_53);
+
+    // The resolver also starts after that server.
+    lab.hosts[0].network.teardown().await.unwrap();
+    drop(a);
+    lab.hosts[0].restart().await;
+    lab.hosts[0].configure_network().await;
+    let b = lab.pod(0, "b").await;
+    lab.serve(&[service("web", "10.96.1.2", &[])]).await;
+
+    let host = &lab.hosts[0];
+    for client in [&b.netns, &host.netns] {
+        assert_eq!(lookup(client), ["10.96.1.2"]);
+        assert_eq!(addresses(&query_tcp(client, WEB, RecordType::A)), ["10.96.1.2"]);
+    }
+
+    let host_ip = host.ip;
+    b.netns.run(move || UdpSocket::bind("0.0.0.0:0").unwrap().send_to(b"own", (host_ip, 53)).unwrap());
+    own_server.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+    assert_eq!(own_server.recv(&mut [0; 512]).unwrap(), 3, "it gets its own queries, and no others");
+
+    host.netns.run(|| run_optional_tool("nft", &["flush", "ruleset"]));
+    assert_eq!(lookup(&b.netns), ["10.96.1.2"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -53,6 +53,8 @@ pub struct HostFacts {
     pub networks: Vec<IpNet>,
     pub listening_ports: Vec<u16>,
     pub bound_udp_ports: Vec<u16>,
+    /// The TCP and UDP ports that are bound to the wildcard address.
+    pub wildcard_ports: Vec<u16>,
     /// Bytes.
     pub data_free: u64,
     pub binary_free: u64,
@@ -133,6 +135,7 @@ fn parse(output: &str, local_time: RangeInclusive<i64>) -> Result<HostFacts, Con
         addresses: all("address").filter_map(|address| address.parse().ok()).collect(),
         listening_ports: ports("listening"),
         bound_udp_ports: ports("bound-udp"),
+        wildcard_ports: ports("on-all-addresses"),
         data_free: free("data-free"),
         binary_free: free("binary-free"),
         has_data: flag("has-data"),

@@ -43,6 +43,8 @@ done
 ip -o address show | awk '{ sub("/.*", "", $4); print "address", $4 }'
 cat /proc/net/tcp /proc/net/tcp6 2>/dev/null | awk '$4 == "0A" { sub(".*:", "", $2); print "listening", $2 }'
 cat /proc/net/udp /proc/net/udp6 2>/dev/null | awk '$4 == "07" { sub(".*:", "", $2); print "bound-udp", $2 }'
+cat /proc/net/tcp /proc/net/tcp6 /proc/net/udp /proc/net/udp6 2>/dev/null |
+  awk '$2 ~ /^0+:/ { sub(".*:", "", $2); print "on-all-addresses", $2 }'
 fact data-free "$(free_kib "$data_dir")"
 fact binary-free "$(free_kib "$binary")"
 

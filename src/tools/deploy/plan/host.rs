@@ -62,7 +62,11 @@ impl Planner<'_> {
         for problem in config.validate() {
             self.fail(&host.name, problem, "Correct the cluster file or the host's config.yaml.");
         }
-        self.plan.warnings.extend(ports::warnings(file, host, facts, &config.kubelet));
+
+        // The checks of the hosts precede the choice of a backend.
+        let chosen = self.observed.network.map(|network| network.backend).filter(|_| file.network.backend.is_none());
+        self.problems.extend(ports::backend_problem(file, host, facts, chosen));
+        self.plan.warnings.extend(ports::warnings(file, host, facts, &config.kubelet, chosen.or(file.network.backend)));
 
         let outdated_files = files::outdated(input, host, facts);
         let obsolete_files = files::obsolete(input, facts);

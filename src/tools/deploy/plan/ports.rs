@@ -3,6 +3,7 @@
 use crate::observe::{HostFacts, Service};
 use crate::problem::Problem;
 use raftsman_config::{BackendName, ClusterFile, HostEntry, KubeletConfig, Role};
+use raftsman_network::RESOLVER_PORT;
 
 /// The ports in use without which the host cannot work.
 pub(super) fn problems(file: &ClusterFile, host: &HostEntry, facts: &HostFacts) -> Vec<Problem> {
@@ -15,17 +16,32 @@ pub(super) fn problems(file: &ClusterFile, host: &HostEntry, facts: &HostFacts) 
         }
     }
 
-    let (port, field) = match file.network.backend {
-        Some(BackendName::Wireguard) => (file.network.overlay.wireguard_port, "wireguardPort"),
-        Some(BackendName::Tunnel) => (file.network.overlay.tunnel_port, "tunnelPort"),
-        _ => return problems,
-    };
-    if is_udp_port_taken(host, facts, port) {
-        let remedy = format!("Stop what `ss -lunp` or `wg` shows, or choose another network.overlay.{field}.");
-        problems.push(Problem::new(&host.name, format!("UDP port {port} is in use"), remedy));
+    // The resolver binds only the DNS address, so this also holds for a node that runs.
+    if host.roles.contains(&Role::Node) && facts.wildcard_ports.contains(&RESOLVER_PORT) {
+        let remedy = "Stop the process that `ss -lntup` shows, or bind it to one address.";
+        let cause = format!("port {RESOLVER_PORT}, which cluster DNS needs, is in use on all addresses");
+        problems.push(Problem::new(&host.name, cause, remedy));
     }
 
+    problems.extend(backend_problem(file, host, facts, file.network.backend));
     problems
+}
+
+/// The port of a backend that cannot share it.
+pub(super) fn backend_problem(
+    file: &ClusterFile,
+    host: &HostEntry,
+    facts: &HostFacts,
+    backend: Option<BackendName>,
+) -> Option<Problem> {
+    let (port, field) = match backend? {
+        BackendName::Wireguard => (file.network.overlay.wireguard_port, "wireguardPort"),
+        BackendName::Tunnel => (file.network.overlay.tunnel_port, "tunnelPort"),
+        _ => return None,
+    };
+
+    let remedy = format!("Stop what `ss -lunp` or `wg` shows, or choose another network.overlay.{field}.");
+    is_udp_port_taken(host, facts, port).then(|| Problem::new(&host.name, format!("UDP port {port} is in use"), remedy))
 }
 
 /// The ports in use that do not keep a node from running. `kubelet` has the settings that it is to run with.
@@ -34,6 +50,7 @@ pub(super) fn warnings(
     host: &HostEntry,
     facts: &HostFacts,
     kubelet: &KubeletConfig,
+    backend: Option<BackendName>,
 ) -> Vec<String> {
     let name = &host.name;
     let mut warnings = Vec::new();
@@ -54,7 +71,7 @@ pub(super) fn warnings(
     }
 
     let port = file.network.overlay.vxlan_port;
-    if file.network.backend == Some(BackendName::Vxlan) && is_udp_port_taken(host, facts, port) {
+    if backend == Some(BackendName::Vxlan) && is_udp_port_taken(host, facts, port) {
         warnings.push(format!(
             "{name}: UDP port {port} is in use, and only VXLAN devices with different VNIs can share it; remove what \
              `ss -lunp` or `ip -d link show type vxlan` shows, or change network.overlay.vxlanPort"

@@ -265,6 +265,18 @@ fn running_node_is_warned_only_of_ports_that_are_not_its_own() {
 }
 
 #[test]
+fn a_node_needs_the_port_of_its_resolver_but_not_53() {
+    let mut fixture = Fixture::running("m1 n1", "");
+    fixture.facts("m1").wildcard_ports = vec![53, 10053];
+    fixture.facts("n1").wildcard_ports = vec![53];
+    fixture.facts("n1").listening_ports = vec![53, 10053];
+    assert!(fixture.port_warnings().is_empty());
+
+    fixture.facts("n1").wildcard_ports.push(10053);
+    assert_eq!(fixture.problems(), ["n1: port 10053, which cluster DNS needs, is in use on all addresses"]);
+}
+
+#[test]
 fn udp_port_of_the_backend_is_checked_on_new_nodes() {
     let with_backend = |backend: &str| {
         let settings = format!("network: {{ backend: {backend} }}");
@@ -280,6 +292,12 @@ fn udp_port_of_the_backend_is_checked_on_new_nodes() {
     assert_eq!(with_backend("vxlan").port_warnings(), ["n2: UDP port 8472"]);
     assert_eq!(with_backend("wireguard").problems(), ["n2: UDP port 51820 is in use"]);
     assert_eq!(with_backend("tunnel").problems(), ["n2: UDP port 51821 is in use"]);
+
+    let mut detected = with_backend("null");
+    let backend = raftsman_config::BackendName::Tunnel;
+    detected.observed.network =
+        Some(raftsman_config::DetectedNetwork { backend, mtu: None, node_load_balancer: false });
+    assert_eq!(detected.problems(), ["n2: UDP port 51821 is in use"]);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ResolverError {
-    #[error("listen on {address} for DNS: {cause}; is another name server on this host using it?")]
+    #[error("listen on {address} for DNS: {cause}; stop the program that `ss -lntup` shows on that port")]
     Listen { address: SocketAddr, cause: io::Error },
     #[error("create a socket in {}: {source}", .directory.display())]
     ControlSocket { directory: PathBuf, source: io::Error },
