@@ -5,6 +5,7 @@ use crate::serve::idle_clients::IdleTracker;
 use crate::serve::policy::ClientCa;
 use http::HeaderValue;
 use parking_lot::Mutex;
+use raftsman_util::relay::ResetHandle;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -66,6 +67,8 @@ pub struct Client {
     pub forwarded_for: HeaderValue,
     /// Set if the cluster has tenants.
     pub idle: Option<IdleTracker>,
+    /// For a connection that becomes a tunnel.
+    pub reset: ResetHandle,
     in_flight: AtomicU32,
     /// When a request last started or finished, in milliseconds of the workers' clock.
     last_activity: AtomicU64,
@@ -87,6 +90,7 @@ impl Client {
             scheme,
             forwarded_for,
             idle: None,
+            reset: ResetHandle::default(),
             in_flight: AtomicU32::new(0),
             last_activity: AtomicU64::new(now),
         }

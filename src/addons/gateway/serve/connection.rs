@@ -16,6 +16,7 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
+use raftsman_util::relay::{ResetHandle, Resettable};
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
@@ -100,10 +101,14 @@ async fn serve_transport(
     let _open = ConnectionGuard::new(&worker);
     let _ = socket.set_nodelay(true);
 
+    let reset = ResetHandle::default();
+    let socket = Resettable::new(socket, reset.clone());
+
     let clock = worker.shared.clock;
     let (socket, active, received) = match transport {
         Transport::Http => {
-            return serve_http(worker, socket, Client::new(address, listener, None, clock.now()), tracker).await;
+            let client = Client::new(address, listener, None, clock.now());
+            return serve_http(worker, socket, client, tracker, reset).await;
         }
         Transport::Tcp => {
             let routing = worker.shared.routing();
@@ -115,7 +120,7 @@ async fn serve_transport(
             match result {
                 Ok(Ok(Handshake::Http(socket, session))) => {
                     let client = Client::new(address, listener, Some(session), clock.now());
-                    return serve_http(worker, socket, client, tracker).await;
+                    return serve_http(worker, socket, client, tracker, reset).await;
                 }
                 Ok(Ok(Handshake::Terminated(socket, route))) => (socket as Box<dyn Duplex>, route, Vec::new()),
                 Ok(Ok(Handshake::Passthrough(socket, route, received))) => {
@@ -138,12 +143,19 @@ async fn serve_transport(
         return tracing::debug!(route = active.route.name, "the namespace has too many connections");
     }
 
+    reset.arm();
     if let Err(error) = Box::pin(stream::splice(socket, received, &pool, clock)).await {
         tracing::debug!(client = %address, service = %pool.backend().service, %error, "forwarding a connection failed");
     }
 }
 
-async fn serve_http<I: Duplex + 'static>(worker: Arc<Worker>, io: I, mut client: Client, tracker: Option<IdleTracker>) {
+async fn serve_http<I: Duplex + 'static>(
+    worker: Arc<Worker>,
+    io: I,
+    mut client: Client,
+    tracker: Option<IdleTracker>,
+    reset: ResetHandle,
+) {
     let mut builder = auto::Builder::new(TokioExecutor::new());
     // Any connection may come to carry a tenant's requests.
     let may_serve_tenant = tracker.is_some();
@@ -170,6 +182,7 @@ async fn serve_http<I: Duplex + 'static>(worker: Arc<Worker>, io: I, mut client:
         .max_pending_accept_reset_streams(MAX_CONCURRENT_STREAMS as usize);
 
     client.idle = tracker;
+    client.reset = reset;
 
     let shared = Arc::clone(&worker.shared);
     let draining = shared.draining();

@@ -246,7 +246,8 @@ impl Exchange<'_> {
         }
 
         let mut request = Request::from_parts(parts, body);
-        if let Some((protocol, client)) = upgrade {
+        if let Some((protocol, connection)) = upgrade {
+            let client = tunnel::ClientUpgrade { connection, reset: self.client.reset.clone() };
             let opened = Box::pin(tunnel::open(self.worker, pool, request, protocol, client, options, guard)).await;
             return opened.unwrap_or_else(|failure| failure_response(guard, failure));
         }

@@ -15,6 +15,7 @@ use hyper::body::{Body as _, Incoming};
 use hyper::client::conn::http1::{Builder, SendRequest};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
+use raftsman_util::relay::{ReadFirst, ResetHandle};
 use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -30,13 +31,20 @@ pub struct Connection {
     idle_slot: Weak<Mutex<Option<Slot>>>,
     restorer: TargetRestorer,
     unread: UnreadData,
+    /// For a connection that becomes a tunnel.
+    pub reset: ResetHandle,
     /// After such a response hyper would send HTTP/1.0, and silently drop a body of unknown size.
     is_http10: bool,
 }
 
 impl Connection {
-    pub async fn handshake(stream: Box<dyn Duplex>, unread: UnreadData, is_tenant: bool) -> io::Result<Self> {
-        let (stream, restorer) = RestoringStream::new(stream);
+    pub async fn handshake(
+        stream: Box<dyn Duplex>,
+        unread: UnreadData,
+        reset: ResetHandle,
+        is_tenant: bool,
+    ) -> io::Result<Self> {
+        let (stream, restorer) = RestoringStream::new(ReadFirst::new(stream));
 
         let mut builder = Builder::new();
         builder.preserve_header_case(true).title_case_headers(true);
@@ -54,7 +62,7 @@ impl Connection {
         }));
 
         sender.ready().await.map_err(io::Error::other)?;
-        Ok(Self { sender, task, idle_slot, restorer, unread, is_http10: false })
+        Ok(Self { sender, task, idle_slot, restorer, unread, reset, is_http10: false })
     }
 
     pub async fn send(

@@ -4,6 +4,7 @@
 //! receive window is closed. So the short timeout applies only while too little is unread to close that window.
 
 use parking_lot::Mutex;
+use raftsman_util::relay::{ResetHandle, Resettable};
 use socket2::{SockRef, TcpKeepalive};
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -76,7 +77,7 @@ impl Unread {
 
 #[derive(Debug)]
 pub struct UpstreamSocket {
-    stream: TcpStream,
+    stream: Resettable,
     unread: UnreadData,
     /// The current `TCP_USER_TIMEOUT`.
     timeout: Duration,
@@ -88,14 +89,14 @@ impl UpstreamSocket {
     /// # Errors
     ///
     /// Fails if the stream is already closed.
-    pub fn new(stream: TcpStream, unread: UnreadData) -> io::Result<Self> {
+    pub fn new(stream: TcpStream, unread: UnreadData, reset: ResetHandle) -> io::Result<Self> {
         stream.set_nodelay(true)?;
         let socket = SockRef::from(&stream);
         socket.set_tcp_user_timeout(Some(ACK_TIMEOUT))?;
         socket.set_tcp_keepalive(
             &TcpKeepalive::new().with_time(KEEPALIVE_INTERVAL).with_interval(KEEPALIVE_INTERVAL).with_retries(2),
         )?;
-        Ok(Self { stream, unread, timeout: ACK_TIMEOUT })
+        Ok(Self { stream: Resettable::new(stream, reset), unread, timeout: ACK_TIMEOUT })
     }
 
     fn on_write(&mut self, written: &Poll<io::Result<usize>>) {
@@ -124,7 +125,7 @@ impl UpstreamSocket {
         let timeout = unread.timeout();
         if std::mem::replace(&mut self.timeout, timeout) != timeout {
             // This only fails on a closed socket, where it does not matter.
-            let _ = SockRef::from(&self.stream).set_tcp_user_timeout(Some(timeout));
+            let _ = SockRef::from(self.stream.get_ref()).set_tcp_user_timeout(Some(timeout));
         }
     }
 }
@@ -185,7 +186,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (mut pod, _) = listener.accept().await.unwrap();
-        let mut socket = UpstreamSocket::new(stream, unread.clone()).unwrap();
+        let mut socket = UpstreamSocket::new(stream, unread.clone(), ResetHandle::default()).unwrap();
 
         socket.write_all(b"a short request").await.unwrap();
         assert_eq!(timeout(&socket), ACK_TIMEOUT);
@@ -199,7 +200,7 @@ mod tests {
     }
 
     fn timeout(socket: &UpstreamSocket) -> Duration {
-        SockRef::from(&socket.stream).tcp_user_timeout().unwrap().unwrap()
+        SockRef::from(socket.stream.get_ref()).tcp_user_timeout().unwrap().unwrap()
     }
 
     #[tokio::test]

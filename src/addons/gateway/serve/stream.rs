@@ -5,6 +5,7 @@ use crate::serve::listeners::KEEPALIVE;
 use crate::serve::retry::Attempts;
 use crate::serve::routing::ActiveRoute;
 use crate::serve::upstream::{Clock, Endpoint, Pool};
+use raftsman_util::relay::{self, Resettable};
 use socket2::SockRef;
 use std::io;
 use std::net::IpAddr;
@@ -28,13 +29,14 @@ pub fn select(active: &ActiveRoute, client: Option<IpAddr>) -> Option<Arc<Pool>>
     active.pool(choose_weighted(&route.backends)?.backend?).cloned()
 }
 
-/// Sends `received`, then copies in both directions until both sides have closed.
-pub async fn splice(mut client: Box<dyn Duplex>, received: Vec<u8>, pool: &Pool, clock: Clock) -> io::Result<()> {
+/// Sends `received`, then copies in both directions until both sides have closed. If either breaks, the pod's connection is
+/// reset, and so is the client's if it is armed.
+pub async fn splice(client: Box<dyn Duplex>, received: Vec<u8>, pool: &Pool, clock: Clock) -> io::Result<()> {
     let mut pod = connect(pool, clock).await?;
     pod.write_all(&received).await?;
     drop(received);
-    tokio::io::copy_bidirectional(&mut client, &mut pod).await?;
-    Ok(())
+
+    relay::splice(client, pod).await.map(drop)
 }
 
 async fn connect(pool: &Pool, clock: Clock) -> io::Result<Box<dyn Duplex>> {
@@ -54,6 +56,8 @@ async fn dial(endpoint: &Endpoint) -> io::Result<Box<dyn Duplex>> {
     let stream = TcpStream::connect(endpoint.address).await?;
     stream.set_nodelay(true)?;
     SockRef::from(&stream).set_tcp_keepalive(&KEEPALIVE)?;
+
+    let stream = Resettable::armed(stream);
     let Some(tls) = &endpoint.tls else { return Ok(Box::new(stream)) };
     let (connector, name) = tls.prepare(endpoint.address, None)?;
     Ok(Box::new(connector.connect(name, stream).await?))

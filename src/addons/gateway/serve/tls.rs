@@ -5,6 +5,7 @@ use crate::plan::table::{CertificateRequest, ListenerId};
 use crate::serve::client::TlsSession;
 use crate::serve::routing::ActiveRoute;
 use crate::serve::worker::SharedState;
+use raftsman_util::relay::Resettable;
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
@@ -16,7 +17,6 @@ use rustls::{DigitallySignedStruct, DistinguishedName, ServerConfig, SignatureSc
 use std::io;
 use std::sync::Arc;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use tokio_rustls::server::{StartHandshake, TlsStream};
 
 const MAX_HELLO_BYTES: usize = 64 << 10;
@@ -38,11 +38,11 @@ impl ResolvesServerCert for CertResolver {
 }
 
 pub enum Handshake {
-    Http(Box<TlsStream<TcpStream>>, TlsSession),
+    Http(Box<TlsStream<Resettable>>, TlsSession),
     /// A decrypted stream for this route.
-    Terminated(Box<TlsStream<TcpStream>>, Arc<ActiveRoute>),
+    Terminated(Box<TlsStream<Resettable>>, Arc<ActiveRoute>),
     /// A stream for this route, and the bytes already read from it.
-    Passthrough(TcpStream, Arc<ActiveRoute>, Vec<u8>),
+    Passthrough(Resettable, Arc<ActiveRoute>, Vec<u8>),
 }
 
 /// The TLS configuration of one listener.
@@ -62,7 +62,7 @@ impl TlsServer {
         Ok(Self { certificates, common: Arc::new(common) })
     }
 
-    pub async fn accept(&self, mut stream: TcpStream) -> io::Result<Handshake> {
+    pub async fn accept(&self, mut stream: Resettable) -> io::Result<Handshake> {
         let (accepted, received) = read_hello(&mut stream).await?;
         let server_name = accepted.client_hello().server_name().unwrap_or_default().to_ascii_lowercase();
 
@@ -126,7 +126,7 @@ fn https_config(
 }
 
 /// Returns the ClientHello, and every byte that was read.
-async fn read_hello(stream: &mut TcpStream) -> io::Result<(Accepted, Vec<u8>)> {
+async fn read_hello(stream: &mut Resettable) -> io::Result<(Accepted, Vec<u8>)> {
     let mut acceptor = Acceptor::default();
     let mut received = Vec::new();
 

@@ -13,6 +13,7 @@ use http::header::{self, HeaderMap, HeaderValue};
 use http::{Request, Response, StatusCode};
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
+use raftsman_util::relay::{self, ResetHandle};
 use std::sync::Arc;
 
 /// Returns the `Upgrade` header if the client requests a permitted upgrade.
@@ -30,6 +31,12 @@ pub fn upgrade(headers: &HeaderMap) -> Option<HeaderValue> {
     (is_requested && !offers_http).then(|| upgrade.clone())
 }
 
+/// The client's connection, once the response has been sent.
+pub struct ClientUpgrade {
+    pub connection: OnUpgrade,
+    pub reset: ResetHandle,
+}
+
 /// Tries endpoints until one responds, and splices both connections if it accepts the upgrade. `guard` moves into the
 /// tunnel.
 pub async fn open(
@@ -37,7 +44,7 @@ pub async fn open(
     pool: &Pool,
     mut request: Request<RequestBody>,
     protocol: HeaderValue,
-    client: OnUpgrade,
+    client: ClientUpgrade,
     options: ForwardOptions,
     guard: &mut Option<RequestGuard>,
 ) -> Result<Response<ResponseBody>, ForwardError> {
@@ -87,6 +94,9 @@ pub async fn open(
     // The connection's task hands over the socket, so `connection` must live until then.
     let backend = parts.extensions.remove::<OnUpgrade>().ok_or(ForwardError::NoResponse)?;
     let backend = backend.await.map_err(|_| ForwardError::NoResponse)?;
+    if let Channel::Http1(connection) = &connection.sender.channel {
+        connection.reset.arm();
+    }
     drop(connection);
     worker.shared.metrics.upgrades.inc();
 
@@ -100,13 +110,13 @@ pub async fn open(
     Ok(Response::from_parts(parts, ResponseBody::Buffered(None)))
 }
 
-/// Copies in both directions. Returns the number of bytes that the client was sent, or `None` if either side failed.
-async fn splice(client: OnUpgrade, backend: Upgraded) -> Option<u64> {
-    let mut client = TokioIo::new(client.await.ok()?);
-    let mut backend = TokioIo::new(backend);
+/// Copies in both directions. Returns the number of bytes that the client was sent, or `None` if either side failed,
+/// which resets the other.
+async fn splice(client: ClientUpgrade, backend: Upgraded) -> Option<u64> {
+    let connection = client.connection.await.ok()?;
+    client.reset.arm();
 
-    let (_, sent) = tokio::io::copy_bidirectional(&mut client, &mut backend).await.ok()?;
-    Some(sent)
+    relay::splice(TokioIo::new(connection), TokioIo::new(backend)).await.ok()
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use crate::serve::socket::{UnreadData, UpstreamSocket};
 use crate::serve::stream::Duplex;
 use crate::serve::{http1, http2};
 use parking_lot::{Mutex, RwLock};
+use raftsman_util::relay::ResetHandle;
 use raftsman_util::splitmix::mix;
 use std::io;
 use std::net::SocketAddr;
@@ -175,8 +176,11 @@ impl Endpoint {
             HttpVersion::Http2 => UnreadData::multiplexed(),
         };
 
-        let stream = open(self.address, unread.clone()).await?;
-        let Some(tls) = &self.tls else { return self.handshake(Box::new(stream), unread, worker, version).await };
+        let reset = ResetHandle::default();
+        let stream = open(self.address, unread.clone(), reset.clone()).await?;
+        let Some(tls) = &self.tls else {
+            return self.handshake(Box::new(stream), unread, reset, worker, version).await;
+        };
 
         let alpn = match version {
             HttpVersion::Http1 => "http/1.1",
@@ -192,20 +196,21 @@ impl Endpoint {
             }
         })?;
 
-        Box::pin(self.handshake(Box::new(stream), unread, worker, version)).await
+        Box::pin(self.handshake(Box::new(stream), unread, reset, worker, version)).await
     }
 
     async fn handshake(
         self: &Arc<Self>,
         stream: Box<dyn Duplex>,
         unread: UnreadData,
+        reset: ResetHandle,
         worker: usize,
         version: HttpVersion,
     ) -> io::Result<PooledConnection> {
         let is_tenant = self.idle_share.is_some();
 
         let channel = match version {
-            HttpVersion::Http1 => Channel::Http1(http1::Connection::handshake(stream, unread, is_tenant).await?),
+            HttpVersion::Http1 => Channel::Http1(http1::Connection::handshake(stream, unread, reset, is_tenant).await?),
             HttpVersion::Http2 => {
                 let stream = http2::Stream::new(http2::Connection::handshake(stream, unread, is_tenant).await?);
                 if let Some(idle) = self.idle.get(worker)
@@ -249,9 +254,11 @@ impl Endpoint {
     }
 }
 
-async fn open(address: SocketAddr, unread: UnreadData) -> io::Result<UpstreamSocket> {
+async fn open(address: SocketAddr, unread: UnreadData, reset: ResetHandle) -> io::Result<UpstreamSocket> {
     let connect = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
-    UpstreamSocket::new(connect.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "connect timed out"))??, unread)
+    let stream = connect.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "connect timed out"))??;
+
+    UpstreamSocket::new(stream, unread, reset)
 }
 
 /// The endpoints of one Service port.

@@ -4,8 +4,8 @@
 
 use super::ApiService;
 use crate::auth::{EXTRA_HEADER_PREFIX, GROUP_HEADER, USER_HEADER, UserInfo};
-use crate::dialer::{DialTarget, TargetRef, Trust, dial, tls_connect};
-use crate::http::{Handler, HttpResponse, MAX_HEADER_BYTES, MAX_HEADER_FIELDS, buffered, relayed};
+use crate::dialer::{ClientTunnel, DialTarget, TargetRef, Trust, dial, dial_exclusive, exchange, tls_connect};
+use crate::http::{Handler, HttpResponse, buffered, relayed};
 use crate::stream::NodeClients;
 use crate::write::Api;
 use bytes::Bytes;
@@ -13,12 +13,8 @@ use http::header::{AUTHORIZATION, CONNECTION, HOST, HeaderMap, HeaderName, Heade
 use http::{Method, Request, Response, StatusCode, Uri};
 use http_body_util::{BodyExt as _, Collected, Full, Limited};
 use hyper::body::{Body as HttpBody, Incoming};
-use hyper::client::conn::http1;
-use hyper::upgrade::OnUpgrade;
-use hyper_util::rt::TokioIo;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use raftsman_apimachinery::status::Status;
-use raftsman_util::task;
 use serde_json::Value;
 use std::error::Error;
 use std::time::Duration;
@@ -28,6 +24,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Each attempt of an availability check picks an endpoint anew.
 const CHECK_ATTEMPTS: usize = 5;
 const MAX_RESPONSE_BYTES: usize = 16 << 20;
+/// The socket of a server takes this much without being read.
+const SMALL_BODY_BYTES: u64 = 32 << 10;
 /// Error messages are truncated because they end up in conditions and Events.
 const MAX_ERROR_CHARS: usize = 1000;
 /// Prefixes of the headers that assert an identity. The client's are removed; only the identity that this master
@@ -103,21 +101,18 @@ impl ApiService {
             Some(pem) => Trust::CaBundle(pem),
         };
 
-        let io = dial(nodes, &backend).await?;
+        let is_small = request.body().size_hint().upper().is_some_and(|bytes| bytes <= SMALL_BODY_BYTES);
+        let can_stall = !(is_small || request.body().is_end_stream()) || request.headers().contains_key(UPGRADE);
+        let io = if can_stall { dial_exclusive(nodes, &backend).await? } else { dial(nodes, &backend).await? };
+
         let identity = nodes.identity();
         let io = tls_connect(io, &host, &trust, identity.as_ref()).await.map_err(|error| self.unreachable(&error))?;
-        let handshake = http1::Builder::new()
-            .max_headers(MAX_HEADER_FIELDS)
-            .max_buf_size(MAX_HEADER_BYTES)
-            .handshake(TokioIo::new(io));
-        let (mut sender, connection) = handshake.await.map_err(|error| self.unreachable(&error))?;
-        task::spawn(connection.with_upgrades());
 
         set_identity_headers(user, request.headers_mut());
         if let Ok(host) = HeaderValue::from_str(&host) {
             request.headers_mut().insert(HOST, host);
         }
-        sender.send_request(request).await.map_err(|error| self.unreachable(&error))
+        exchange(io, request).await.map_err(|error| self.unreachable(&error))
     }
 
     /// Proxies a request and its response.
@@ -130,7 +125,7 @@ impl ApiService {
         user: &UserInfo,
         head: RequestHead<'_>,
         body: B,
-        upgrade: Option<OnUpgrade>,
+        upgrade: Option<ClientTunnel>,
     ) -> Result<HttpResponse, Status>
     where
         B: HttpBody<Data = Bytes> + Send + 'static,
@@ -156,12 +151,7 @@ impl ApiService {
         if response.status() == StatusCode::SWITCHING_PROTOCOLS
             && let Some(client) = upgrade
         {
-            let server = hyper::upgrade::on(&mut response);
-            task::spawn(async move {
-                if let Ok((client, server)) = tokio::try_join!(client, server) {
-                    let _ = tokio::io::copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(server)).await;
-                }
-            });
+            client.splice(&mut response);
             return Ok(Response::from_parts(response.into_parts().0, buffered(Bytes::new())));
         }
 

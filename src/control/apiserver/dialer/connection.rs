@@ -8,11 +8,12 @@ use raftsman_apimachinery::status::Status;
 use raftsman_proto::v1::ForwardInput;
 use raftsman_proto::v1::agent_client::AgentClient;
 use std::io;
+use std::task::Poll;
 use std::time::Duration;
 use tokio::io::DuplexStream;
 use tokio::net::TcpStream;
 use tokio_util::io::{ReaderStream, StreamReader};
-use tokio_util::sync::DropGuard;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// Bytes on their way to the node. Beyond that, HTTP/2 flow control holds the writer back.
 const BUFFER_SIZE: usize = 32 << 10;
@@ -28,8 +29,8 @@ pub(crate) async fn dial(nodes: &NodeClients, target: &DialTarget) -> Result<Box
     dial_through(target, |node| Ok((nodes.agent(node)?, None))).await
 }
 
-/// Like [`dial`], for input that the pod may leave unread. It shares no connection to the node, and dropping it discards
-/// what has not been sent.
+/// Like [`dial`], for input that the pod may leave unread. It shares no connection to the node. Dropping it before its
+/// shutdown discards what has not been sent, and resets the pod's connection.
 ///
 /// # Errors
 ///
@@ -62,7 +63,13 @@ async fn dial_through(
     let first = ForwardInput { pod: Some(pod.clone()), port: port.into(), pod_ip_only, ..ForwardInput::default() };
     let (writer, written) = tokio::io::duplex(BUFFER_SIZE);
 
-    let response = agent.port_forward(messages(first, written)).await.map_err(|status| {
+    // The end of the messages tells the pod that its input is complete, so it must not overtake the closing of an
+    // exclusive connection.
+    let abandoned = CancellationToken::new();
+    let messages = messages(first, written, abandoned.clone());
+    let guard = guard.map(|connection| (abandoned.drop_guard(), connection));
+
+    let response = agent.port_forward(messages).await.map_err(|status| {
         Status::unavailable(format!("error trying to reach {}: {}", target.describe(), status.message()))
     })?;
 
@@ -71,13 +78,41 @@ async fn dial_through(
         chunk.map(|chunk| chunk.data).map_err(|status| io::Error::other(status.message().to_owned()))
     });
 
+    // The reader, with the guards, is dropped before the writer.
     Ok(Box::new(tokio::io::join(StreamReader::new(from_pod), writer)))
 }
 
-/// `first`, and then everything that is read from `bytes`.
-fn messages(first: ForwardInput, bytes: DuplexStream) -> impl Stream<Item = ForwardInput> + Send + 'static {
+/// `first`, and then everything that is read from `bytes`. Never ends once it is `abandoned`.
+fn messages(
+    first: ForwardInput,
+    bytes: DuplexStream,
+    abandoned: CancellationToken,
+) -> impl Stream<Item = ForwardInput> + Send + 'static {
     // Reading from memory cannot fail.
     let chunks = ReaderStream::with_capacity(bytes, BUFFER_SIZE).filter_map(|chunk| future::ready(chunk.ok()));
+    let end = stream::poll_fn(move |_| if abandoned.is_cancelled() { Poll::Pending } else { Poll::Ready(None) });
 
-    stream::iter([first]).chain(chunks.map(|data| ForwardInput { data, ..ForwardInput::default() }))
+    stream::iter([first]).chain(chunks.map(|data| ForwardInput { data, ..ForwardInput::default() })).chain(end)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::FutureExt as _;
+
+    #[test]
+    fn abandoned_input_has_no_end() {
+        for is_abandoned in [false, true] {
+            let abandoned = CancellationToken::new();
+            let (writer, written) = tokio::io::duplex(1);
+            let messages = messages(ForwardInput::default(), written, abandoned.clone());
+
+            if is_abandoned {
+                abandoned.cancel();
+            }
+            drop(writer);
+
+            assert_eq!(messages.count().now_or_never(), (!is_abandoned).then_some(1));
+        }
+    }
 }

@@ -4,6 +4,7 @@
 mod client;
 mod connection;
 mod error;
+mod exchange;
 mod fetch;
 mod https;
 mod service_resolver;
@@ -12,6 +13,7 @@ mod tls;
 pub use client::HttpWebhookClient;
 pub(crate) use connection::{dial, dial_exclusive};
 pub use error::RequestError;
+pub(crate) use exchange::{ClientTunnel, exchange};
 pub(crate) use fetch::{FetchError, get};
 pub use https::Destination;
 pub(crate) use service_resolver::{DialTarget, TargetRef};

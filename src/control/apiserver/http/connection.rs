@@ -4,6 +4,7 @@ use super::connected::ClientGuard;
 use super::connection_limit::ConnectionLimiter;
 use super::handler::{AuthnResult, Handler};
 use super::operations;
+use super::request_memory::{self, ConnectionMemory};
 use super::response::{self, HttpResponse};
 use super::tls::ServerTls;
 use crate::auth::{AuthnError, CertificateError, ClientCertificates, valid_until};
@@ -12,6 +13,7 @@ use http::header::CONNECTION;
 use http::{HeaderValue, Request, StatusCode, Version};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
+use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use parking_lot::Mutex;
@@ -19,6 +21,7 @@ use raftsman_apimachinery::status::Status;
 use raftsman_pki::RetirementGuard;
 use raftsman_util::coalesce::CoalescingIo;
 use raftsman_util::connection_slots::Slot;
+use raftsman_util::relay::{ResetHandle, Resettable};
 use rustls::pki_types::CertificateDer;
 use socket2::{SockRef, TcpKeepalive};
 use std::convert::Infallible;
@@ -49,14 +52,10 @@ const NEXT_REQUEST_GRACE_PERIOD: Duration = Duration::from_secs(1);
 /// Maximum requests in flight per connection. Clients without a certificate get the same limit, so that their watches
 /// can share one connection. Each request holds memory until its response is consumed.
 const MAX_CONCURRENT_STREAMS: u32 = 1000;
-/// Maximum size of a request's headers, in both protocols. Each of a connection's requests can hold as much, before its
-/// client is authenticated.
+/// Maximum size of a request's headers, in both protocols.
 pub(crate) const MAX_HEADER_BYTES: usize = 512 << 10;
 /// hyper allocates this many entries to parse an HTTP/1 head. Its default of 100 is too low to impersonate many groups.
 pub(crate) const MAX_HEADER_FIELDS: usize = 1000;
-/// Unread bytes of one request body, as upstream. The connection's window has room for all its streams, so that a request
-/// that is queued, or proxied to a slow pod, holds up no other.
-const STREAM_WINDOW_BYTES: u32 = 256 << 10;
 /// Maximum response bytes that an HTTP/2 connection encrypts and writes in one poll. Other tasks on its thread wait
 /// meanwhile.
 const MAX_SEND_BUFFER_SIZE: usize = 128 * 1024;
@@ -92,13 +91,17 @@ struct RequestService {
     /// The peer has too many connections without a certificate, so every request is rejected.
     over_limit: bool,
     activity: Arc<Activity>,
+    memory: ConnectionMemory,
+    /// For a request that turns the connection into a tunnel.
+    reset: ResetHandle,
     /// Delays a move of the service until this connection has closed, unless it requests that move.
     drain_token: Mutex<Option<TaskTrackerToken>>,
 }
 
 impl Connection {
     pub(super) async fn serve(self, stream: TcpStream, peer: SocketAddr, drain_token: TaskTrackerToken) {
-        let Some((stream, client)) = self.handshake(stream, peer).await else { return };
+        let reset = ResetHandle::default();
+        let Some((stream, client)) = self.handshake(Resettable::new(stream, reset.clone()), peer).await else { return };
 
         let has_certificate = client.authn.is_ok();
         if has_certificate {
@@ -125,6 +128,8 @@ impl Connection {
             client,
             over_limit,
             activity: activity.clone(),
+            memory: ConnectionMemory::default(),
+            reset,
             drain_token: Mutex::new(Some(drain_token)),
         };
 
@@ -166,10 +171,10 @@ impl Connection {
     }
 
     /// Sets up TCP and TLS. `None` if the handshake fails or times out.
-    async fn handshake(&self, stream: TcpStream, peer: SocketAddr) -> Option<(TlsStream<TcpStream>, Client)> {
-        let _ = stream.set_nodelay(true);
+    async fn handshake(&self, stream: Resettable, peer: SocketAddr) -> Option<(TlsStream<Resettable>, Client)> {
+        let _ = stream.get_ref().set_nodelay(true);
         let keepalive = TcpKeepalive::new().with_time(TCP_KEEPALIVE_DELAY).with_interval(TCP_KEEPALIVE_INTERVAL);
-        let _ = SockRef::from(&stream).set_tcp_keepalive(&keepalive);
+        let _ = SockRef::from(stream.get_ref()).set_tcp_keepalive(&keepalive);
 
         let (config, verifier) = self
             .tls
@@ -218,8 +223,8 @@ fn http_builder() -> auto::Builder<TokioExecutor> {
         .timer(TokioTimer::new())
         .max_concurrent_streams(MAX_CONCURRENT_STREAMS)
         .max_header_list_size(MAX_HEADER_BYTES as u32)
-        .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(STREAM_WINDOW_BYTES * MAX_CONCURRENT_STREAMS)
+        .initial_stream_window_size(request_memory::STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(request_memory::CONNECTION_WINDOW_BYTES)
         .max_send_buf_size(MAX_SEND_BUFFER_SIZE)
         .keep_alive_interval(Duration::from_secs(30))
         .keep_alive_timeout(Duration::from_secs(20));
@@ -258,6 +263,11 @@ impl RequestService {
             self.drain_token.lock().take();
         }
 
+        if request.extensions().get::<OnUpgrade>().is_some() {
+            request.extensions_mut().insert(self.reset.clone());
+        }
+
+        let memory = self.memory.reserve(&request);
         let authn = self.check_certificate();
         let handler = self.handler.clone();
         let rejected_peer = self.over_limit.then_some(self.peer.ip());
@@ -267,6 +277,11 @@ impl RequestService {
             if let Some(address) = rejected_peer {
                 return Ok(response::error_response(&too_many_connections(address)));
             }
+
+            let _memory = match memory {
+                Ok(memory) => memory,
+                Err(status) => return Ok(response::error_response(&status)),
+            };
 
             let mut response = handler.handle(request, authn).await;
 

@@ -14,6 +14,7 @@ use crate::audit;
 use crate::auth::{Attributes, AuthnError, CertificateError, UserInfo, impersonated_user};
 use crate::backup::BackupSource;
 use crate::bootstrap::check_system_namespaces;
+use crate::dialer::ClientTunnel;
 use crate::fairness::{FlowClass, FlowController, RequestDigest, RequestTarget, Seat, WorkEstimate};
 use crate::shares::{Permit, RequestKind};
 use crate::stream::NodeClients;
@@ -24,11 +25,13 @@ use http::request::Parts;
 use http::{HeaderMap, Method, Request};
 use http_body_util::Full;
 use hyper::body::Body as HttpBody;
+use hyper::upgrade::OnUpgrade;
 use raftsman_apimachinery::status::Status;
 use raftsman_resources::registry::Kinds;
 use raftsman_state::store::StoreStatus;
 use raftsman_state::{View, level};
 use raftsman_util::panic_guard;
+use raftsman_util::relay::ResetHandle;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use std::error::Error;
@@ -84,9 +87,15 @@ pub(crate) struct RequestContext {
     pub user: UserInfo,
     /// From the admission of a stream or a proxied request. Writes collect their own.
     pub warnings: Warnings,
+    /// Of the client's connection, if the request asks for an upgrade.
+    pub reset: ResetHandle,
 }
 
 impl RequestContext {
+    pub(crate) fn tunnel(&self, upgrade: Option<OnUpgrade>) -> Option<ClientTunnel> {
+        upgrade.map(|connection| ClientTunnel { connection, reset: self.reset.clone() })
+    }
+
     /// The `fieldManager` for a request that specifies none: the client's name from `User-Agent`.
     pub(crate) fn default_field_manager(&self) -> String {
         let agent = self.headers.get(USER_AGENT).and_then(|value| value.to_str().ok()).unwrap_or("");

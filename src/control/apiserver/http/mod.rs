@@ -31,6 +31,7 @@ mod params;
 mod path;
 mod render;
 mod request_body;
+mod request_memory;
 mod resources;
 pub(crate) mod response;
 mod scale;

@@ -286,6 +286,10 @@ where
     )?;
 
     let permit = handler.admit_tenant_request(&user, &attributes, request_kind(verb, &path))?;
+    if let Some(permit) = &permit {
+        permit.hold(super::request_memory::held_bytes(&request))?;
+    }
+
     let handling = pin!(dispatch_authorized(handler, verb, path, params, user, request, seat));
     shares::serve(permit, handling).await
 }
@@ -306,8 +310,15 @@ where
     let (mut parts, body) = request.into_parts();
     let upgrade = parts.extensions.remove::<hyper::upgrade::OnUpgrade>();
     let uri = parts.uri;
-    let ctx =
-        RequestContext { method: parts.method, headers: parts.headers, params, user, warnings: Warnings::default() };
+    let reset = parts.extensions.remove().unwrap_or_default();
+    let ctx = RequestContext {
+        method: parts.method,
+        headers: parts.headers,
+        params,
+        user,
+        warnings: Warnings::default(),
+        reset,
+    };
 
     if path.group.is_empty() && path.plural == components::PLURAL {
         return match verb {
@@ -323,7 +334,7 @@ where
         && let Some(service) = handler.aggregator.find(&handler.api.store().view(), &path.group, &path.version)
     {
         let head = RequestHead { method: &ctx.method, uri: &uri, headers: &ctx.headers };
-        return service.proxy(handler, &ctx.user, head, body, upgrade).await;
+        return service.proxy(handler, &ctx.user, head, body, ctx.tunnel(upgrade)).await;
     }
 
     if path.group == usage::GROUP {

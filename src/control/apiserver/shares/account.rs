@@ -137,7 +137,7 @@ impl Permit {
     }
 
     /// Like [`Self::reserve`], until the request ends.
-    pub(super) fn hold(&self, bytes: usize) -> Result<(), Status> {
+    pub(crate) fn hold(&self, bytes: usize) -> Result<(), Status> {
         self.reserve(bytes).map(|reservation| self.held.lock().push(reservation))
     }
 

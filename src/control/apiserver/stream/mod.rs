@@ -41,9 +41,6 @@ const CHUNK_SIZE: usize = 32 << 10;
 /// disconnected. Heartbeats also keep middleboxes from dropping an idle session.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How long a pod may leave the remaining input of a client unread after that client has disconnected.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
-
 /// A client that is still connected has sent something that cannot be passed on.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 enum InputError {

@@ -1,12 +1,12 @@
 //! `pods/portforward`: multiplexes any number of connections to a pod's ports over one client connection.
 
+use super::CHUNK_SIZE;
 use super::channels::ChannelProtocol;
 use super::location;
 use super::portforward_websocket;
 use super::spdy::{self, Failure, SpdyConnection, SpdyStream, StreamWriter};
 use super::tunnel::{upgrade_to_spdy, websocket_tunnel};
 use super::websocket::{handshake, is_websocket_upgrade};
-use super::{CHUNK_SIZE, DRAIN_TIMEOUT};
 use crate::dialer;
 use crate::http::{Handler, HttpResponse, RequestContext};
 use crate::shares::{self, Reservation};
@@ -19,6 +19,7 @@ use serde_json::json;
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::mpsc;
 
@@ -26,6 +27,8 @@ use tokio::sync::mpsc;
 const PROTOCOL: &str = "portforward.k8s.io";
 /// The subprotocol of SPDY tunneled through a WebSocket.
 const TUNNEL_PROTOCOL: &str = "SPDY/3.1+portforward.k8s.io";
+/// How long a pod has to take the remaining input of a client that has left. Its connection is then reset.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Output that is discarded for a client that has left, in case the pod reads its input only after writing it.
 const MAX_DISCARDED_BYTES: u64 = 4 << 20;
 

@@ -1,12 +1,13 @@
 //! An exec or attach session between a client and a node, whatever protocol the client speaks.
 //!
 //! Both directions apply back-pressure and run independently, so unread input never holds up output. A session ends with a
-//! `Status` for as long as its client is connected. If the client disconnects, the input that it has sent is still delivered,
-//! and the command keeps running.
+//! `Status` for as long as its client is connected. If the client disconnects, the command keeps running, and the
+//! session lasts until the node holds all input. A deadline would make the command take a part of its input for the whole,
+//! with nobody left to tell.
 
 use super::channels::{error_status, exit_status};
 use super::location::ContainerLocation;
-use super::{CHUNK_SIZE, DRAIN_TIMEOUT, InputError, NodeClients};
+use super::{CHUNK_SIZE, InputError, NodeClients};
 use futures::{Stream, StreamExt as _};
 use raftsman_apimachinery::status::Status;
 use raftsman_proto::v1::agent_client::AgentClient;
@@ -16,7 +17,6 @@ use raftsman_proto::v1::{StreamInput, StreamOutput, StreamStart};
 use serde_json::Value;
 use std::pin::pin;
 use tokio::sync::mpsc;
-use tokio::time::sleep;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::Streaming;
@@ -51,9 +51,6 @@ pub(super) struct Session {
     outputs: Streaming<StreamOutput>,
     _connection: DropGuard,
 }
-
-/// The client has disconnected, and the command does not take its remaining input.
-struct Stalled;
 
 impl Session {
     /// # Errors
@@ -108,7 +105,7 @@ impl Session {
 
         tokio::select! {
             status = writing => status,
-            error = node.forward(inputs) => error.map(|error| error_status(&error.to_string())),
+            error = node.forward(inputs) => Some(error_status(&error.to_string())),
             () = shutdown.cancelled() => Some(error_status("the master is shutting down; the command may still be running")),
         }
     }
@@ -151,54 +148,36 @@ struct NodeInput<'a> {
 }
 
 impl NodeInput<'_> {
-    /// Returns the client's error, or `None` once a client that has disconnected is no longer waited for.
-    async fn forward(&self, inputs: impl Stream<Item = Result<Input, InputError>>) -> Option<InputError> {
+    /// Returns only if the client sends something invalid.
+    async fn forward(&self, inputs: impl Stream<Item = Result<Input, InputError>>) -> InputError {
         let mut inputs = pin!(inputs);
         while let Some(input) = inputs.next().await {
             match input {
-                Ok(input) => self.send(input).await.ok()?,
-                Err(error) => return Some(error),
+                Ok(input) => self.send(input).await,
+                Err(error) => return error,
             }
         }
 
         self.disconnected.cancel();
-        self.send(Input::StdinClosed(true)).await.ok()?;
-        self.send(Input::Detach(true)).await.ok()?;
+        self.send(Input::StdinClosed(true)).await;
+        self.send(Input::Detach(true)).await;
 
-        // Ending the session now would cancel the input that is still on its way, so wait for as long as the queue moves.
-        loop {
-            let free = self.sender.capacity();
-            sleep(DRAIN_TIMEOUT).await;
-
-            if self.sender.capacity() <= free {
-                return None;
-            }
-        }
+        std::future::pending().await
     }
 
     /// Splits stdin, because a node accepts no gRPC message above 4 MiB.
-    async fn send(&self, input: Input) -> Result<(), Stalled> {
+    async fn send(&self, input: Input) {
         let Input::Stdin(mut data) = input else { return self.send_message(input).await };
 
         while !data.is_empty() {
             let chunk = data.split_to(data.len().min(CHUNK_SIZE));
-            self.send_message(Input::Stdin(chunk)).await?;
+            self.send_message(Input::Stdin(chunk)).await;
         }
-        Ok(())
     }
 
-    async fn send_message(&self, input: Input) -> Result<(), Stalled> {
-        let deadline = async {
-            self.disconnected.cancelled().await;
-            sleep(DRAIN_TIMEOUT).await;
-        };
-
-        tokio::select! {
-            biased;
-            // An error means that the node has ended the stream, and its output says why.
-            _ = self.sender.send(StreamInput { input: Some(input) }) => Ok(()),
-            () = deadline => Err(Stalled),
-        }
+    async fn send_message(&self, input: Input) {
+        // An error means that the node has ended the stream, and its output says why.
+        let _ = self.sender.send(StreamInput { input: Some(input) }).await;
     }
 }
 
@@ -206,36 +185,22 @@ impl NodeInput<'_> {
 mod tests {
     use super::*;
     use futures::stream;
+    use std::time::Duration;
     use tokio::time::timeout;
 
     #[tokio::test(start_paused = true)]
-    async fn unread_input_waits_only_while_its_client_is_connected() {
-        let (sender, _unread) = mpsc::channel(1);
+    async fn a_command_that_pauses_for_days_gets_all_input_of_a_client_that_has_left() {
+        let (sender, mut queue) = mpsc::channel(1);
         let disconnected = CancellationToken::new();
         let node = NodeInput { sender: &sender, disconnected: &disconnected };
-
-        let input = Input::Stdin(vec![0; 4 * CHUNK_SIZE].into());
-        let mut forwarding = pin!(node.forward(stream::iter([Ok(input)])));
-        assert!(timeout(100 * DRAIN_TIMEOUT, &mut forwarding).await.is_err());
-
         disconnected.cancel();
-        assert!(timeout(2 * DRAIN_TIMEOUT, forwarding).await.is_ok());
-    }
 
-    #[tokio::test(start_paused = true)]
-    async fn a_slow_command_gets_the_queued_input_of_a_client_that_has_left() {
-        let (sender, mut queue) = mpsc::channel(QUEUE_CAPACITY);
-        let disconnected = CancellationToken::new();
-        let node = NodeInput { sender: &sender, disconnected: &disconnected };
+        let chunk = Input::Stdin(vec![0; CHUNK_SIZE].into());
+        let mut forwarding = pin!(node.forward(stream::iter([Ok(Input::Stdin(vec![0; 2 * CHUNK_SIZE].into()))])));
 
-        let input = Input::Stdin(vec![0; 4 * CHUNK_SIZE].into());
-        let mut forwarding = pin!(node.forward(stream::iter([Ok(input)])));
-
-        // Four chunks, the end of stdin and the detach.
-        for _ in 0..6 {
-            assert!(timeout(DRAIN_TIMEOUT * 3 / 4, &mut forwarding).await.is_err());
-            queue.try_recv().unwrap();
+        for expected in [chunk.clone(), chunk, Input::StdinClosed(true), Input::Detach(true)] {
+            assert!(timeout(Duration::from_secs(86_400), &mut forwarding).await.is_err());
+            assert!(queue.try_recv().unwrap().input == Some(expected));
         }
-        assert!(timeout(3 * DRAIN_TIMEOUT, forwarding).await.is_ok());
     }
 }

@@ -119,11 +119,9 @@ async fn serve_tcp(local: SocketAddr, target: &watch::Receiver<SocketAddr>) -> i
     }
 }
 
-async fn relay_tcp(mut client: TcpStream, target: SocketAddr) -> io::Result<()> {
-    let mut server = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(target)).await??;
-    client.set_nodelay(true)?;
-    server.set_nodelay(true)?;
-    tokio::io::copy_bidirectional(&mut client, &mut server).await.map(drop)
+async fn relay_tcp(client: TcpStream, target: SocketAddr) -> io::Result<()> {
+    let server = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(target)).await??;
+    raftsman_util::relay::splice_tcp(client, server).await.map(drop)
 }
 
 async fn serve_udp(local: SocketAddr, target: &mut watch::Receiver<SocketAddr>) -> io::Result<()> {

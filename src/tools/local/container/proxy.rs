@@ -52,13 +52,9 @@ async fn accept(listener: TcpListener, backends: watch::Receiver<Vec<SocketAddr>
     }
 }
 
-async fn relay(mut client: TcpStream, backends: Vec<SocketAddr>) -> io::Result<()> {
-    let mut backend = tokio::time::timeout(CONNECT_TIMEOUT, connect_to_any(backends)).await??;
-    client.set_nodelay(true)?;
-    backend.set_nodelay(true)?;
-
-    tokio::io::copy_bidirectional(&mut client, &mut backend).await?;
-    Ok(())
+async fn relay(client: TcpStream, backends: Vec<SocketAddr>) -> io::Result<()> {
+    let backend = tokio::time::timeout(CONNECT_TIMEOUT, connect_to_any(backends)).await??;
+    raftsman_util::relay::splice_tcp(client, backend).await.map(drop)
 }
 
 async fn connect_to_any(backends: Vec<SocketAddr>) -> io::Result<TcpStream> {

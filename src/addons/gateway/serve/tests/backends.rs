@@ -1,8 +1,13 @@
 //! The life cycle of HTTP/1 connections to backends.
 
+use crate::plan::hosts::HostPattern;
+use crate::plan::table::{ListenerId, ListenerProtocol, Stream, TableBuilder};
 use crate::plan::testing::TENANT;
 use crate::serve::Proxy;
 use crate::serve::testing::{CATCH_ALL_INGRESS, FakePod, start_proxy};
+use crate::serve::tests::fixtures;
+use raftsman_util::relay::Resettable;
+use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -229,5 +234,80 @@ async fn tunnel_outlasts_a_backend_that_writes_without_reading() {
     assert_eq!(tokio::join!(uploading, receiving).1, UPLOAD_BYTES);
 
     drop((client, backend));
+    proxy.stop(Duration::from_secs(5)).await;
+}
+
+#[tokio::test]
+async fn a_broken_tunnel_resets_its_other_side() {
+    for broken_side in 0..2 {
+        let upgrade = "connection: upgrade\r\nupgrade: a\r\n\r\n";
+        let request = format!("GET / HTTP/1.1\r\nhost: a.com\r\n{upgrade}");
+        let (proxy, mut client, mut backend) = start_exchange(&request).await;
+        backend.write(&format!("HTTP/1.1 101 Switching Protocols\r\n{upgrade}")).await;
+        client.read_until("\r\n\r\n").await;
+
+        let mut ends = [client.0, backend.0];
+        ends.rotate_left(broken_side);
+        let [broken, mut other] = ends;
+        drop(Resettable::armed(broken));
+
+        assert_eq!(other.read_u8().await.unwrap_err().kind(), ErrorKind::ConnectionReset);
+        proxy.stop(Duration::from_secs(5)).await;
+    }
+}
+
+#[tokio::test]
+async fn a_response_arrives_whole_although_its_backend_closes_during_the_upload() {
+    let request = "POST / HTTP/1.1\r\nhost: a.com\r\ncontent-length: 1000000000\r\n\r\na";
+    let (proxy, client, mut backend) = start_exchange(request).await;
+    let (mut from_proxy, mut to_proxy) = client.0.into_split();
+    let upload = tokio::spawn(async move { tokio::io::copy(&mut tokio::io::repeat(0), &mut to_proxy).await });
+    backend.read_until("\0").await;
+
+    // hyper passes on one chunk at a time, and writes in between.
+    let chunks = "1\r\nx\r\n".repeat(2000);
+    backend.0.set_nodelay(true).unwrap();
+    backend.write(&format!("HTTP/1.1 413 Too Large\r\ntransfer-encoding: chunked\r\n\r\n{chunks}0\r\n\r\n")).await;
+    drop(backend);
+
+    let mut response = Vec::new();
+    while !response.ends_with(b"\r\n0\r\n\r\n") {
+        assert_ne!(from_proxy.read_buf(&mut response).await.unwrap(), 0, "the response was cut");
+    }
+    assert!(response.starts_with(b"HTTP/1.1 413"));
+
+    upload.abort();
+    drop(from_proxy);
+    proxy.stop(Duration::from_secs(5)).await;
+}
+
+#[tokio::test]
+async fn a_broken_tcp_stream_resets_its_other_side() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let pod = FakePod { address: listener.local_addr().unwrap(), requests: Arc::default() };
+
+    let id = ListenerId { port: 5432, local_port: Some(0) };
+    let mut draft = TableBuilder::default();
+    let route = fixtures::route(&mut draft, fixtures::backend(&pod), None);
+    let stream = Stream { route: draft.add_route(route), terminate: false };
+    draft.add_stream(id, &HostPattern::Any, stream);
+    draft.open_listener(id, ListenerProtocol::Tcp);
+
+    let proxy = fixtures::start(false);
+    fixtures::activate(&proxy, draft, &[&pod]);
+
+    for broken_side in 0..2 {
+        let mut client = TcpStream::connect(proxy.shared.listener_address(id).unwrap()).await.unwrap();
+        let (mut backend, _) = listener.accept().await.unwrap();
+        client.write_u8(0).await.unwrap();
+        backend.read_u8().await.unwrap();
+
+        let mut ends = [client, backend];
+        ends.rotate_left(broken_side);
+        let [broken, mut other] = ends;
+        drop(Resettable::armed(broken));
+
+        assert_eq!(other.read_u8().await.unwrap_err().kind(), ErrorKind::ConnectionReset);
+    }
     proxy.stop(Duration::from_secs(5)).await;
 }

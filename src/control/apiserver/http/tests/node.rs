@@ -39,6 +39,8 @@ const HTTP_PORTS: [(u32, &str); 2] = [
     (84, "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n4\r\npart\r\n"),
 ];
 
+/// Accepts an upgrade, and breaks at the next input.
+pub(super) const BREAKING_PORT: u32 = 91;
 /// A port that greets, reads nothing until [`SLOW_PORT_READS`] is notified, and then counts its input in [`SLOW_PORT_BYTES`].
 const SLOW_PORT: u32 = 82;
 static SLOW_PORT_READS: tokio::sync::Notify = tokio::sync::Notify::const_new();
@@ -147,6 +149,13 @@ impl Agent for EchoAgent {
         if let Some((_, response)) = HTTP_PORTS.into_iter().find(|(http_port, _)| *http_port == port) {
             let respond = async move { inputs.message().await.map(|_| Chunk { data: Bytes::from(response) }) };
             return Ok(tonic::Response::new(Box::pin(futures::stream::once(respond))));
+        }
+
+        if port == BREAKING_PORT {
+            let head = "HTTP/1.1 101 Switching Protocols\r\nconnection: upgrade\r\nupgrade: a\r\n\r\n";
+            let replies = [Ok(Chunk { data: Bytes::from(head) }), Err(tonic::Status::unavailable("reset"))];
+            let chunks = inputs.zip(futures::stream::iter(replies)).map(|(_, reply)| reply);
+            return Ok(tonic::Response::new(Box::pin(chunks)));
         }
 
         if port == SLOW_PORT {

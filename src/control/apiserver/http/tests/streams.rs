@@ -1,16 +1,19 @@
 //! Streams that exceed a limit or break: the client gets every byte, or the reason why not.
 
-use super::node::{FAILING_TAIL_LINES, pod_on_echo};
+use super::node::{BREAKING_PORT, FAILING_TAIL_LINES, pod_on_echo};
 use crate::http::test_server::{TestServer, start_server};
 use crate::http::{MAX_HEADER_BYTES, MAX_HEADER_FIELDS};
 use bytes::Bytes;
+use futures::stream::FuturesUnordered;
 use futures::{SinkExt as _, Stream, StreamExt as _};
 use http::Request;
-use http_body_util::Empty;
+use http_body_util::{BodyExt as _, Empty, StreamBody};
+use hyper::body::Frame;
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::Value;
-use tokio::io::AsyncWriteExt as _;
+use std::convert::Infallible;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
 use tokio_tungstenite::WebSocketStream;
@@ -99,6 +102,47 @@ async fn a_log_that_fails_closes_its_websocket_with_an_error() {
 
     let [_, Message::Binary(part), Message::Close(Some(close))] = messages.as_slice() else { panic!("{messages:?}") };
     assert_eq!((&part[..], close.code, close.reason.as_str()), (&b"part"[..], CloseCode::Error, "read error"));
+}
+
+#[tokio::test]
+async fn a_proxied_tunnel_that_breaks_is_reset() {
+    let server = start_server().await;
+    pod_on_echo(&server.api).await;
+
+    let path = format!("/api/v1/namespaces/default/pods/p:{BREAKING_PORT}/proxy/");
+    let request = format!("GET {path} HTTP/1.1\r\nhost: a\r\nconnection: upgrade\r\nupgrade: a\r\n\r\n");
+    let mut stream = server.connect(server.admin(), b"http/1.1").await;
+    stream.write_all(request.as_bytes()).await.unwrap();
+
+    let mut head = Vec::new();
+    while !head.ends_with(b"\r\n\r\n") {
+        head.push(stream.read_u8().await.unwrap());
+    }
+    assert!(head.starts_with(b"HTTP/1.1 101"));
+
+    stream.write_all(b"x").await.unwrap();
+    assert_eq!(stream.read_u8().await.unwrap_err().kind(), std::io::ErrorKind::ConnectionReset);
+}
+
+#[tokio::test]
+async fn a_connection_refuses_requests_beyond_its_memory() {
+    const REQUESTS: usize = 140;
+
+    let server = start_server().await;
+    let io = TokioIo::new(server.connect(server.admin(), b"h2").await);
+    let (mut sender, connection) = http2::handshake(TokioExecutor::new(), io).await.unwrap();
+    tokio::spawn(connection);
+
+    let url = format!("https://{}/api/v1/namespaces/default/configmaps", server.address);
+    let mut responses: FuturesUnordered<_> = (0..REQUESTS)
+        .map(|_| StreamBody::new(futures::stream::pending::<Result<Frame<Bytes>, Infallible>>()))
+        .map(|body| sender.send_request(Request::post(&url).body(body).unwrap()))
+        .collect();
+
+    let refused = responses.next().await.unwrap().unwrap();
+    assert_eq!(refused.status(), 429);
+    let body = refused.into_body().collect().await.unwrap().to_bytes();
+    assert!(String::from_utf8_lossy(&body).contains("32 MiB of headers and bodies"));
 }
 
 #[tokio::test]

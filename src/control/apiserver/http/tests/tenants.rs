@@ -365,6 +365,25 @@ async fn a_slow_body_gives_up_its_seat() {
 }
 
 #[tokio::test]
+async fn the_headers_of_open_requests_count_against_their_tenant() {
+    let client = two_tenants().await;
+    let padding = "x".repeat(500 << 10);
+    let watch = async |user: &str| {
+        let path = format!("{NAMESPACES}/{user}/configmaps?watch=1");
+        let watch = request("GET", &path, &[("x-padding", padding.as_str())], "");
+        Box::pin(client.handler.handle(watch, Ok(UserInfo::named(user)))).await
+    };
+
+    let mut watches = Vec::new();
+    for _ in 0..140 {
+        watches.push(watch("a").await);
+    }
+
+    assert_eq!(watches.iter().filter(|response| response.status() == 200).count(), 131);
+    assert_eq!(watch("b").await.status(), 200);
+}
+
+#[tokio::test]
 async fn a_search_across_namespaces_counts_against_the_tenant() {
     let client = two_tenants().await;
     let right = Attributes { namespace: "a".to_owned(), resource: "pods/log".to_owned(), ..Attributes::default() };

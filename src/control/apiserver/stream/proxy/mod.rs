@@ -5,8 +5,8 @@ mod node;
 
 pub(crate) use node::node_proxy;
 
-use crate::dialer::{DialTarget, Io, TargetRef, Trust, dial, dial_exclusive, tls_connect};
-use crate::http::{Handler, HttpResponse, MAX_HEADER_BYTES, MAX_HEADER_FIELDS, RequestContext, buffered, relayed};
+use crate::dialer::{DialTarget, Io, TargetRef, Trust, dial, dial_exclusive, exchange, tls_connect};
+use crate::http::{Handler, HttpResponse, RequestContext, buffered, relayed};
 use crate::shares;
 use crate::write::{Caller, Target};
 use bytes::Bytes;
@@ -17,13 +17,10 @@ use http::header::{
 use http::{Method, Request, Response, StatusCode, Uri};
 use http_body_util::BodyExt as _;
 use hyper::body::{Body as HttpBody, Incoming};
-use hyper::client::conn::http1;
 use hyper::upgrade::OnUpgrade;
-use hyper_util::rt::TokioIo;
 use links::LinkRewriter;
 use raftsman_apimachinery::status::Status;
 use raftsman_resources::kind::Subresource;
-use raftsman_util::task;
 use serde_json::json;
 use std::error::Error;
 use std::sync::Arc;
@@ -105,18 +102,13 @@ where
         io
     };
 
-    let handshake =
-        http1::Builder::new().max_headers(MAX_HEADER_FIELDS).max_buf_size(MAX_HEADER_BYTES).handshake(TokioIo::new(io));
-    let (mut sender, connection) = handshake.await.map_err(|error| unreachable(&error))?;
-    task::spawn(connection.with_upgrades());
     let request = backend_request(&target, proxied, ctx, uri, body, upgrade.is_some());
-    let mut response = sender.send_request(request).await.map_err(|error| unreachable(&error))?;
+    let mut response = exchange(io, request).await.map_err(|error| unreachable(&error))?;
 
     if response.status() == StatusCode::SWITCHING_PROTOCOLS
-        && let Some(client) = upgrade
+        && let Some(client) = ctx.tunnel(upgrade)
     {
-        let server = hyper::upgrade::on(&mut response);
-        task::spawn(shares::counted(splice(client, server)));
+        client.splice(&mut response);
         let (parts, _) = response.into_parts();
         return Ok(Response::from_parts(parts, buffered(Bytes::new())));
     }
@@ -206,11 +198,4 @@ async fn rewrite_response(response: Response<Incoming>, links: &LinkRewriter<'_>
 
 fn header_string(headers: &HeaderMap, name: &HeaderName) -> Option<String> {
     headers.get(name).and_then(|value| value.to_str().ok()).map(str::to_owned)
-}
-
-/// Copies bytes both ways until the connections close.
-async fn splice(client: OnUpgrade, server: OnUpgrade) {
-    if let Ok((client, server)) = tokio::try_join!(client, server) {
-        let _ = tokio::io::copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(server)).await;
-    }
 }
