@@ -84,7 +84,7 @@ pub async fn run(options: &ExecOptions) -> anyhow::Result<ExitCode> {
     };
     let request =
         Request::new(Pod::url_path(&(), Some(text("namespace")))).exec(name, &options.command, &parameters)?;
-    let connection = cluster.client().connect(request).await.map_err(|error| exec_error(&error, name))?;
+    let connection = cluster.connect(request).await.map_err(|error| exec_error(&error, name))?;
 
     let raw = if tty { Some(RawMode::enter()?) } else { None };
     let status = session::run(connection, &parameters).await;

@@ -8,6 +8,7 @@ use crate::pods::pod_path;
 use crate::resources::query;
 use anyhow::{Context, bail};
 use raftsman_client::connect::{ClientError, Cluster, ConnectError};
+use raftsman_client::output::warnings::warn;
 use serde_json::Value;
 use std::io::Write;
 use std::time::Duration;
@@ -15,6 +16,25 @@ use std::time::Duration;
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 /// Limit on consecutive attempts without a new line.
 const MAX_RETRIES: u32 = 20;
+
+/// Why no more of a response is printed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ResponseEnd {
+    /// The output is closed, or the byte limit is reached.
+    Unwanted,
+    Complete,
+    Broken,
+}
+
+/// What has become of the container instance whose log is read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Instance {
+    Running,
+    /// It has ended, and the node still serves its log.
+    Ended,
+    /// Its pod is gone, or another instance has taken its place.
+    Gone,
+}
 
 /// Prints one container's log, resuming on another master if one fails.
 pub(super) struct Follower<'a> {
@@ -32,6 +52,8 @@ pub(super) struct Follower<'a> {
     /// Read from the first line, ignoring `--tail` and `--since`.
     from_start: bool,
     remaining_bytes: Option<u64>,
+    /// The end of the last complete response, if it lacks a newline. It is printed once the container has ended.
+    unterminated: Vec<u8>,
     has_printed: bool,
     escaping: Escaping,
     out: Box<dyn Write + Send>,
@@ -56,6 +78,7 @@ impl<'a> Follower<'a> {
             label,
             from_start: false,
             remaining_bytes: options.byte_limit(),
+            unterminated: Vec::new(),
             has_printed: false,
             escaping: options.escaping(),
             out: Box::new(std::io::stdout()),
@@ -81,25 +104,38 @@ impl<'a> Follower<'a> {
     /// Prints the log until it ends.
     pub(super) async fn run(&mut self) -> anyhow::Result<()> {
         let mut failures = 0;
-        let mut has_streamed = false;
+        let mut last_end = None;
 
         loop {
             let before = self.resume.clone();
             match self.stream_once().await {
-                Ok(true) => return Ok(()),
-                Ok(false) => has_streamed = true,
+                Ok(ResponseEnd::Unwanted) => return Ok(()),
+                Ok(_) if !self.options.follow => return Ok(()),
+                Ok(end) => last_end = Some(end),
                 // After a successful request, an error is not the user's: the node has just removed the container, and
                 // the pod's status will show it.
-                Err(error) if self.options.follow && (has_streamed || is_transient(&error)) => {}
+                Err(error) if self.options.follow && (last_end.is_some() || is_transient(&error)) => {}
                 Err(error) => {
                     return Err(error).with_context(|| format!("logs of {}/{}", self.pod, self.container));
                 }
             }
 
-            // A master that shuts down gracefully also ends the response cleanly, so check whether the container still
-            // runs.
-            if !self.options.follow || !self.is_still_running().await? {
-                return Ok(());
+            // A master of 0.2.0 that shuts down also ends the response cleanly, so check whether the container still runs.
+            match (self.instance().await?, last_end) {
+                (Instance::Running, _) | (Instance::Ended, None | Some(ResponseEnd::Broken)) => {}
+                (Instance::Gone, Some(ResponseEnd::Broken)) => {
+                    warn(&format!(
+                        "the end of the log of {}/{} may be missing: its connection broke, and the container is gone",
+                        self.pod, self.container
+                    ));
+                    return Ok(());
+                }
+                _ => {
+                    let line = std::mem::take(&mut self.unterminated);
+                    // As for other lines, a closed output is no error.
+                    let _ = (!line.is_empty()).then(|| self.print(&line));
+                    return Ok(());
+                }
             }
 
             failures = if before == self.resume { failures + 1 } else { 0 };
@@ -143,26 +179,29 @@ impl<'a> Follower<'a> {
         format!("{}/log{}", pod_path(&self.namespace, &self.pod), query(&pairs))
     }
 
-    /// Prints one response. Returns `true` if the output is closed or the byte limit is reached.
-    async fn stream_once(&mut self) -> anyhow::Result<bool> {
+    /// Prints one response.
+    async fn stream_once(&mut self) -> anyhow::Result<ResponseEnd> {
         let mut lines = self.cluster.lines(&self.path(), "*/*").await?;
+        self.unterminated.clear();
+
         loop {
             let line = match lines.next().await {
                 Ok(Some(line)) => line,
-                Ok(None) => return Ok(false),
+                Ok(None) => return Ok(ResponseEnd::Complete),
                 Err(reason) if self.options.follow => {
                     tracing::debug!(reason = reason.to_string(), "log stream disconnected; resuming");
-                    return Ok(false);
+                    return Ok(ResponseEnd::Broken);
                 }
                 Err(error) => return Err(error.into()),
             };
 
-            // A truncated line is sent again after resuming.
+            // If the container still runs, the line is sent again after resuming, and may be longer.
             if self.options.follow && !line.ends_with(b"\n") {
-                return Ok(false);
+                self.unterminated = line.to_vec();
+                return Ok(ResponseEnd::Complete);
             }
             if self.print(&line).is_err() || self.remaining_bytes == Some(0) {
-                return Ok(true);
+                return Ok(ResponseEnd::Unwanted);
             }
         }
     }
@@ -190,8 +229,7 @@ impl<'a> Follower<'a> {
         self.out.flush()
     }
 
-    /// Whether the same container instance is still running.
-    async fn is_still_running(&self) -> anyhow::Result<bool> {
+    async fn instance(&self) -> anyhow::Result<Instance> {
         match self.cluster.read(&pod_path(&self.namespace, &self.pod)).await {
             Ok(pod) => {
                 let same = |RunningInstance { id, started }: RunningInstance<'_>| {
@@ -201,13 +239,25 @@ impl<'a> Follower<'a> {
                     !id.is_empty() && (id == self.id || (!started.is_empty() && older))
                 };
 
-                Ok(pod["metadata"]["uid"] == self.uid.as_str()
-                    && running_instance(&pod, &self.container).is_some_and(same))
+                let has_ended = |status: &Value| {
+                    status["state"]["terminated"].is_object()
+                        && (self.id.is_empty() || status["containerID"] == *self.id)
+                };
+
+                Ok(if pod["metadata"]["uid"] != self.uid.as_str() {
+                    Instance::Gone
+                } else if running_instance(&pod, &self.container).is_some_and(same) {
+                    Instance::Running
+                } else if container_status(&pod, &self.container).is_some_and(has_ended) {
+                    Instance::Ended
+                } else {
+                    Instance::Gone
+                })
             }
-            Err(error) if error.code() == Some(404) => Ok(false),
+            Err(error) if error.code() == Some(404) => Ok(Instance::Gone),
             Err(error) => {
                 let error = error.into();
-                if is_transient(&error) { Ok(true) } else { Err(error) }
+                if is_transient(&error) { Ok(Instance::Running) } else { Err(error) }
             }
         }
     }
@@ -219,10 +269,15 @@ pub(super) struct RunningInstance<'a> {
     started: &'a str,
 }
 
-pub(super) fn running_instance<'a>(pod: &'a Value, container: &str) -> Option<RunningInstance<'a>> {
+fn container_status<'a>(pod: &'a Value, container: &str) -> Option<&'a Value> {
     let lists = ["containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses"];
     let mut all = lists.iter().flat_map(|list| pod["status"][*list].as_array().into_iter().flatten());
-    let status = all.find(|status| status["name"] == container)?;
+
+    all.find(|status| status["name"] == container)
+}
+
+pub(super) fn running_instance<'a>(pod: &'a Value, container: &str) -> Option<RunningInstance<'a>> {
+    let status = container_status(pod, container)?;
     let state = status["state"]["running"].as_object()?;
     let text = |value: Option<&'a Value>| value.and_then(Value::as_str).unwrap_or_default();
 

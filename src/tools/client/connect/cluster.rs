@@ -15,6 +15,7 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+use tower::ServiceExt as _;
 
 /// `Accept` header that requests server-side printing (a `Table`), as kubectl does.
 pub const ACCEPT_TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json";
@@ -73,6 +74,17 @@ impl Cluster {
         &self.client
     }
 
+    /// Opens a WebSocket, and prints the server's warnings, which kube does not return.
+    pub async fn connect(&self, request: Request<Vec<u8>>) -> kube::Result<kube::client::Connection> {
+        let cluster = self.clone();
+        let service = Failover(Arc::clone(&self.masters)).map_response(move |response: Response<Body>| {
+            cluster.warn_of(&response);
+            response
+        });
+
+        Client::new(service, self.namespace.clone()).connect(request).await
+    }
+
     /// Access to individual masters.
     pub fn masters(&self) -> &Arc<Masters> {
         &self.masters
@@ -89,9 +101,7 @@ impl Cluster {
         let response =
             self.client.send(request.map(Body::from)).await.map_err(|error| connect_failure(&operation, error))?;
 
-        for header in response.headers().get_all(http::header::WARNING) {
-            self.warn(header.to_str().unwrap_or_default());
-        }
+        self.warn_of(&response);
 
         if response.status().is_success() {
             return Ok(response);
@@ -106,6 +116,12 @@ impl Cluster {
                 "code": code.as_u16(),
                 "message": format!("{operation}: {code}: {}", String::from_utf8_lossy(&bytes).trim()),
             })))),
+        }
+    }
+
+    fn warn_of(&self, response: &Response<Body>) {
+        for header in response.headers().get_all(http::header::WARNING) {
+            self.warn(header.to_str().unwrap_or_default());
         }
     }
 

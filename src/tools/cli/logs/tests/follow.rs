@@ -168,3 +168,36 @@ async fn follow_ends_cleanly_when_pod_is_deleted() {
     follower.run().await.unwrap();
     assert_eq!(String::from_utf8_lossy(&out.0.lock().unwrap()), "a\n");
 }
+
+#[tokio::test]
+async fn the_log_of_a_container_that_has_ended_is_printed_to_its_last_byte() {
+    const LOG: &str = "2026-01-01T00:00:01.1Z a\n2026-01-01T00:00:01.2Z b\n2026-01-01T00:00:01.3Z no newline";
+
+    for broken_responses in [0, 1] {
+        let fake = FakeCluster::new();
+        let log_requests = Arc::new(Mutex::new(0));
+        let server = fake
+            .server(move |line| {
+                if !line.contains("/log") {
+                    return FakeResponse::Json(200, pod(false).to_string());
+                }
+
+                let mut log_requests = log_requests.lock().unwrap();
+                *log_requests += 1;
+                match *log_requests > broken_responses {
+                    true => FakeResponse::Json(200, LOG.to_owned()),
+                    false => FakeResponse::Truncated(LOG[..30].to_owned()),
+                }
+            })
+            .await;
+
+        let cluster = fake.cluster(&[server.address]).await;
+        let options = LogsArgs::try_parse_from(["logs", "-f", "web"]).unwrap().options;
+        let out = Buffer::default();
+        let mut follower =
+            Follower::new(&cluster, &options, &pod(true), "c".to_owned()).with_output(Box::new(out.clone()));
+
+        follower.run().await.unwrap();
+        assert_eq!(String::from_utf8_lossy(&out.0.lock().unwrap()), "a\nb\nno newline");
+    }
+}
