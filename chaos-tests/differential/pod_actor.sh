@@ -64,13 +64,19 @@ hook() {
   [ "$(count "$1 ends")" -gt 1 ] || exit "$2"
 }
 
-# Records each distinct HTTP request once.
+# Records each distinct HTTP request once. A TLS handshake gets a plain response.
 respond() {
-  local request line
-  request=$(while read -r line && [ ${#line} -gt 1 ]; do echo "$line"; done | tr -d '\r' | paste -s -d '|')
+  local request line length=0
+  if [ "$(dd bs=1 count=1 2>/dev/null)" != G ]; then
+    printf 'HTTP/1.1 400 Bad Request\r\n\r\n'
+    exec cat >/dev/null
+  fi
+
+  request=G$(while read -r line && [ ${#line} -gt 1 ]; do echo "$line"; done | tr -d '\r' | paste -s -d '|')
   grep -qF "$container request $request" /out/journal || record "request $request"
 
-  printf 'HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n'
+  case $request in */broken-body*) length=1 ;; esac
+  printf 'HTTP/1.1 200 OK\r\nContent-Length: %s\r\nConnection: close\r\n\r\n' $length
 }
 
 has_started() { [ "$(count 'startup succeeds')" -ge "$(count start$)" ]; }

@@ -51,6 +51,24 @@ class Cluster:
             if self.server.send("GET", f"{NAMESPACE}/{resource}/{name}").code == 404:
                 self.require("POST", f"{NAMESPACE}/{resource}", {"metadata": {"name": name}} | fields)
 
+        self.create_bound_claim()
+
+    def create_bound_claim(self) -> None:
+        """Binds it by hand, because the peer has no controllers."""
+        claims = f"{NAMESPACE}/persistentvolumeclaims"
+        common = {"accessModes": ["ReadWriteMany"], "storageClassName": ""}
+        size = {"storage": "1Mi"}
+
+        claim = common | {"volumeName": "grouped", "resources": {"requests": size}}
+        self.require("POST", claims, {"metadata": {"name": "grouped"}, "spec": claim})
+        reference = {"namespace": "pods", "name": "grouped", "uid": self.require("GET", f"{claims}/grouped")["metadata"]["uid"]}
+
+        path = {"path": str(self.directory / "claim"), "type": "DirectoryOrCreate"}
+        metadata = {"name": "grouped", "annotations": {"pv.beta.kubernetes.io/gid": "60"}}
+        volume = common | {"capacity": size, "claimRef": reference, "hostPath": path}
+        self.require("POST", "/api/v1/persistentvolumes", {"metadata": metadata, "spec": volume})
+        self.require("PATCH", f"{claims}/grouped/status", {"status": {"phase": "Bound"}})
+
     def refresh(self) -> None:
         self.pods = {pod["metadata"]["name"]: pod for pod in self.require("GET", f"{NAMESPACE}/pods")["items"]}
 

@@ -19,6 +19,7 @@ CONFIGS: dict[str, dict[str, Any]] = {
     "numeric-user": {"Env": [PATH, "HOME=/from/image"], "User": "1000:50", "WorkingDir": "/not/in/image"},
     "unlisted-user": {"Env": [PATH], "User": "4321"},
     "entrypoint": {"Env": [PATH], "Entrypoint": ["sh", "/test/pod_report.sh"], "Cmd": ["from", "$(A)"], "StopSignal": "SIGUSR1"},
+    "reset-entrypoint": {"Env": [PATH], "Entrypoint": [""], "Cmd": ["sh", "/test/pod_report.sh"]},
     "volume": {"Env": [PATH], "Volumes": {"/image": {}}},
 }
 
@@ -26,6 +27,7 @@ FILES = {
     "etc/passwd": "root:x:0:0:root:/root:/bin/sh\napp:x:1000:1001::/home/app:/bin/sh\nnobody:x:65534:65534::/home:/bin/sh\n",
     "etc/group": "root:x:0:\nwheel:x:10:root\nstaff:x:50:app\naudio:x:60:other,app\napp:x:1001:\nnogroup:x:65534:\n",
     "image/file": "from the image\n",
+    "image/absent/../other": "its name steps back\n",
 }
 
 

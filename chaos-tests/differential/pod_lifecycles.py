@@ -119,7 +119,8 @@ def startup_probe(random: Random, scenario: Scenario) -> None:
 def readiness_probe(random: Random, scenario: Scenario) -> None:
     for target in choose_waiting(random, scenario)[:1]:
         name = target["name"]
-        target["readinessProbe"] = {"exec": {"command": actor(name, "readiness")}, "failureThreshold": 1} | PROBE_TIMING
+        target["readinessProbe"] = {"exec": {"command": actor("$(NAME)", "readiness")}, "failureThreshold": 1} | PROBE_TIMING
+        target["env"].append({"name": "NAME", "value": name})
 
         def is_unready(pod: Object, _journal: list[str], name: str = name) -> bool:
             return not container_statuses(pod)[name]["ready"]
@@ -144,14 +145,14 @@ def liveness_probe(random: Random, scenario: Scenario) -> None:
 def http(random: Random, scenario: Scenario) -> None:
     headers = [{"name": "Host", "value": "example.com"}, {"name": "accept", "value": ""}, {"name": "User-Agent", "value": "mine"}]
     headers += [{"name": "X-Twice", "value": "1"}, {"name": "x-twice", "value": "2"}]
-    paths = ["", "/a?b=c&d", "no-slash", "/with space", "/a%2Fb#fragment", "//double/../dots"]
+    paths = ["", "/a?b=c&d", "no-slash", "/with space", "/a%2Fb#fragment", "//double/../dots", "/broken-body"]
 
     for target in choose_waiting(random, scenario)[:1]:
         probe, hook = ({"port": port, "path": random.choice(paths), "httpHeaders": random.sample(headers, 2)} for port in ("web", 8080))
         target["ports"] = [{"name": "web", "containerPort": 8080}]
         target["env"].append({"name": "HTTP_PORT", "value": "8080"})
         target.setdefault("readinessProbe", {"httpGet": probe} | PROBE_TIMING)
-        set_hook(target, "preStop", {"httpGet": hook})
+        set_hook(target, "preStop", {"httpGet": hook | {"scheme": random.choice(["HTTP", "HTTPS"])}})
 
 
 def readiness_gate(random: Random, scenario: Scenario) -> None:

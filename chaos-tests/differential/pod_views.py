@@ -56,7 +56,7 @@ def downward_items(random: Random) -> list[Object]:
 def image(random: Random, scenario: Scenario) -> None:
     variant = random.choice(sorted(CONFIGS))
     scenario.main["image"] = image_name(variant)
-    if variant == "entrypoint" and random.random() < 0.7:
+    if variant.endswith("entrypoint") and random.random() < 0.7:
         del scenario.main["command"]
 
 
@@ -137,9 +137,11 @@ def host_aliases(random: Random, scenario: Scenario) -> None:
 
 
 def dns(random: Random, scenario: Scenario) -> None:
+    # With the cluster's own, these exceed the 2,048 characters of a search line.
+    long_searches = [".".join([letter * 62] * 4) for letter in "abcdefgh"]
     options = {
         "nameservers": [["192.0.2.53"], ["192.0.2.1", "192.0.2.2", "192.0.2.3"], ["2001:db8::53", "192.0.2.1", "192.0.2.1"]],
-        "searches": [["example.com"], ["cluster.local", "a.example.", "a.example"], ["."]],
+        "searches": [["example.com"], ["cluster.local", "a.example.", "a.example"], ["."], long_searches],
         "options": [[{"name": "ndots", "value": "2"}], [{"name": "edns0"}, {"name": "timeout", "value": ""}], [{"name": "ndots"}]],
     }
     policy = random.choice(["ClusterFirst", "ClusterFirstWithHostNet", "Default", "None"])
@@ -232,6 +234,11 @@ def host_path(random: Random, scenario: Scenario) -> None:
     mount(scenario, "host", {"hostPath": {"path": f"{POD_DIRECTORY}/{path}", "type": kind}}, options)
 
 
+def volume_group(_random: Random, scenario: Scenario) -> None:
+    """The claim's PersistentVolume has the annotation `pv.beta.kubernetes.io/gid`."""
+    mount(scenario, "claim", {"persistentVolumeClaim": {"claimName": "grouped"}})
+
+
 def message_path(random: Random, scenario: Scenario) -> None:
     scenario.main["terminationMessagePath"] = random.choice(["/mnt/message", "/mnt/empty/message", "/tmp/message"])
 
@@ -248,7 +255,7 @@ VIEWS = Family(
     [
         image, arguments, working_dir, terminal, pod_user, container_user, fs_group, privileges, seccomp, read_only_root,
         namespaces, sysctls, hostname, host_aliases, dns, resources, variables, variable_sources, env_from, service_account,
-        empty_dir, sub_paths, keys_volume, downward_api, projected, host_path, message_path, from_hook,
+        empty_dir, sub_paths, keys_volume, downward_api, projected, host_path, volume_group, message_path, from_hook,
     ],
     features_per_pod=7,
 )

@@ -49,7 +49,7 @@ fn is_machine_service(proc: &Path, parent: u32) -> bool {
     parent == 1
         && fs::read_to_string(proc.join("1/comm")).is_ok_and(|name| name.trim() == "systemd")
         && link("self/ns/pid").is_some_and(|namespace| namespace == Path::new(INITIAL_PID_NAMESPACE))
-        && link("self/ns/net").is_some_and(|namespace| Some(namespace) == link("1/ns/net"))
+        && crate::host_name::is_in_machine_network(proc)
 }
 
 fn set(path: &Path, value: Value) -> io::Result<()> {

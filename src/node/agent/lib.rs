@@ -17,6 +17,7 @@ mod eviction;
 mod faults;
 mod fencing;
 mod host_addresses;
+mod host_name;
 mod images;
 mod kernel_settings;
 mod local_directories;

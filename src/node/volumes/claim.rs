@@ -18,6 +18,8 @@ use raftsman_node_objects::pod::is_terminal;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+const GROUP_ANNOTATION: &str = "pv.beta.kubernetes.io/gid";
+
 /// Whether another pod on this node already uses the claim, in which case its files are left unchanged.
 pub(crate) fn is_in_use(claim: &str, pod: &Pod, cache: &ObjectCache) -> bool {
     let mounts = |other: &Pod| {
@@ -189,6 +191,13 @@ fn bound_volumes<'a>(pod: &'a Pod, cache: &'a ObjectCache) -> impl Iterator<Item
     let declared = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
     let used = declared.filter(move |volume| used.contains(&volume.name));
     used.filter_map(move |declared| Some((declared, binding(declared, pod, cache).ok()?)))
+}
+
+/// The groups that the pod's PersistentVolumes give its containers. As in the kubelet, an invalid one is ignored.
+pub fn volume_groups(pod: &Pod, cache: &ObjectCache) -> BTreeSet<u32> {
+    let group = |volume: &PersistentVolume| volume.metadata.annotations.as_ref()?.get(GROUP_ANNOTATION)?.parse().ok();
+
+    bound_volumes(pod, cache).filter_map(|(_, (_, volume))| group(&volume)).collect()
 }
 
 /// Describes what another component must finish before the pod's volumes can be set up. This is not an error.

@@ -44,7 +44,7 @@ mod token;
 mod trust_bundle;
 mod usage;
 
-pub use claim::{has_csi_volumes, has_fenceable_volumes, token_requests, waiting_for};
+pub use claim::{has_csi_volumes, has_fenceable_volumes, token_requests, volume_groups, waiting_for};
 pub use csi::{CsiDrivers, CsiError, FencingError, FencingOutcome, PluginHandler, PodFencing, maintain_volumes};
 pub use devices::{BoundDevice, devices};
 pub use directories::{Deletion, Directories};
@@ -156,6 +156,12 @@ trait Volume: Send + Sync {
     ///
     /// A file system or mount operation failed, or the existing path does not match the spec.
     fn set_up(&self, context: &VolumeContext, content: &Content) -> Result<PathBuf, VolumeError>;
+
+    /// Whether `fsGroup` leaves the files alone while another pod on the node uses them, as for the kubelet's `local`
+    /// volumes.
+    fn keeps_ownership_in_use(&self) -> bool {
+        true
+    }
 
     /// Whether the files outlive the pod and are owned by the `fsGroup` of the pods that mount them.
     fn is_shared(&self, _context: &VolumeContext) -> bool {

@@ -3,8 +3,8 @@
 use crate::credentials::IssuedCredentials;
 use crate::ownership::FsGroup;
 use crate::{
-    ContentBudget, PodFencing, VolumeContext, VolumeError, VolumeHost, atomic_writer, claim, exclusive, from_spec,
-    holds,
+    ContentBudget, PodFencing, Volume, VolumeContext, VolumeError, VolumeHost, atomic_writer, claim, exclusive,
+    from_spec, holds,
 };
 use k8s_openapi::api::core::v1::{Pod, Volume as ApiVolume};
 use parking_lot::RwLock;
@@ -134,7 +134,7 @@ fn prepare(
         let content = volume.content(&context, &cache.read(), &mut budget).map_err(with_name)?;
         let host_path = volume.set_up(&context, &content).map_err(with_name)?;
         if volume.is_shared(&context) {
-            apply_fs_group(declared, &host_path, &context, cache).map_err(with_name)?;
+            apply_fs_group(declared, volume.as_ref(), &host_path, &context, cache).map_err(with_name)?;
         }
 
         paths.insert(declared.name.clone(), host_path);
@@ -155,9 +155,10 @@ fn projected_files(pod_dir: &Path, volume: &ApiVolume) -> Option<PathBuf> {
 }
 
 /// Applies `fsGroup` once per pod; the volume's directory under the pod marks it as done. As in the kubelet, this is
-/// skipped for read-only claims and while another pod on the node uses the volume.
+/// skipped for read-only claims, and for some types while another pod on the node uses the volume.
 fn apply_fs_group(
     declared: &ApiVolume,
+    volume: &dyn Volume,
     path: &Path,
     context: &VolumeContext,
     cache: &RwLock<ObjectCache>,
@@ -171,7 +172,7 @@ fn apply_fs_group(
     let security = context.pod.spec.as_ref().and_then(|spec| spec.security_context.as_ref());
     let policy = security.and_then(|security| security.fs_group_change_policy.as_deref());
     let can_skip = policy == Some("OnRootMismatch") && fs_group.matches_root(path);
-    let claim = claim_name(&context.pod, declared);
+    let claim = claim_name(&context.pod, declared).filter(|_| volume.keeps_ownership_in_use());
     if !can_skip && !claim.is_some_and(|claim| claim::is_in_use(&claim, &context.pod, &cache.read())) {
         fs_group.apply(path)?;
     }

@@ -167,6 +167,15 @@ impl EventMessage {
         warning(reason, format!("{hook} failed: {error}"))
     }
 
+    pub fn hook_fell_back(host: &str) -> Self {
+        let text = format!("request to HTTPS lifecycle hook {host} got HTTP response, retry with HTTP succeeded");
+        warning("LifecycleHTTPFallback", text)
+    }
+
+    pub fn dns_entries_omitted(text: String) -> Self {
+        warning("DNSConfigForming", text)
+    }
+
     /// A resize is infeasible or deferred.
     pub fn resize_pending(reason: ResizeReason, requested: &str) -> Self {
         let kind = match reason {

@@ -8,10 +8,11 @@ use super::handle::PodHandle;
 use super::network::{PodNetwork, uses_host_network};
 use super::volumes::Volumes;
 use crate::fencing::NodeFencing;
+use crate::host_name::host_network_name;
 use crate::logs::LogDrain;
 use crate::plan::{EventMessage, PodWorkerState, Retry, sandbox_removed_key};
 use crate::resolv_conf::host_resolv_conf;
-use crate::spec::{DnsSettings, SpecError, check_handler, pod_spec};
+use crate::spec::{DnsSettings, SpecError, check_handler, omitted_dns_entries, pod_spec};
 use crate::tenant::default_pod_pids;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
@@ -22,6 +23,7 @@ use raftsman_node_monitoring::metrics::OperationMetrics;
 use raftsman_node_objects::cache::{ObjectCache, is_tenant_pod};
 use raftsman_runtime::interface::{PodStatus as ObservedPod, Pods, Resize, RuntimeError};
 use std::net::IpAddr;
+use std::path::Path;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
@@ -109,8 +111,15 @@ impl Sandbox {
         // A pod that already started here keeps its original spec, even if its RuntimeClass has changed.
         let spec = match observed {
             Some(observed) => observed.spec.clone(),
-            None => check_handler(pod, &self.cache.read(), &config.kubelet)
-                .and_then(|()| pod_spec(pod, &config.name, pids, &self.dns_settings(), fenced))?,
+            None => {
+                check_handler(pod, &self.cache.read(), &config.kubelet)?;
+
+                let dns = self.dns_settings();
+                for message in omitted_dns_entries(pod, &dns) {
+                    self.handle.emit_event(pod, None, EventMessage::dns_entries_omitted(message));
+                }
+                pod_spec(pod, &host_network_name(Path::new("/proc"), &config.name), pids, &dns, fenced)?
+            }
         };
 
         let _permit = self.runtime_permits.acquire().await;

@@ -3,7 +3,7 @@
 //! Mirrors Kubernetes' `pkg/kubelet/prober/prober.go`.
 
 use super::dial::DialError;
-use super::error::GetError;
+use super::error::{GetError, HttpError};
 use super::http::{GetRequest, PROBE_USER_AGENT, TlsVerification, fetch, probe};
 use super::{ProbeResult, ProbeTarget, dial, grpc};
 use bytes::Bytes;
@@ -26,6 +26,14 @@ pub enum CheckError {
     /// A hook's action failed, with this output or message.
     #[error("{0}")]
     HookFailed(String),
+}
+
+/// How a hook has succeeded.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum HookOutcome {
+    AsWritten,
+    /// An HTTPS hook reached a plain HTTP server at this host and port.
+    HttpFallback(String),
 }
 
 /// Probes a container once. The caller applies the timeout.
@@ -63,16 +71,31 @@ pub async fn run_hook(
     container: &str,
     pod_ip: Option<IpAddr>,
     target: &ProbeTarget,
-) -> Result<(), CheckError> {
+) -> Result<HookOutcome, CheckError> {
     if let ProbeTarget::Http { .. } = target {
         let request = GetRequest { user_agent: HOOK_USER_AGENT, ..http_request(pod_ip, target).await? };
-        return fetch(request).await.map(drop).map_err(CheckError::Get);
+        return Ok(run_http_hook(request).await?);
     }
 
     match check(pods, uid, container, pod_ip, target).await {
-        ProbeResult::Success | ProbeResult::Warning(_) => Ok(()),
+        ProbeResult::Success | ProbeResult::Warning(_) => Ok(HookOutcome::AsWritten),
         ProbeResult::Failure(error) | ProbeResult::Error(error) => Err(CheckError::HookFailed(error)),
     }
+}
+
+/// The kubelet once ignored a hook's scheme, and still falls back to HTTP for the hooks that rely on that.
+async fn run_http_hook(mut request: GetRequest) -> Result<HookOutcome, GetError> {
+    let error = match fetch(request.clone()).await {
+        Ok(_) => return Ok(HookOutcome::AsWritten),
+        Err(error @ GetError { source: HttpError::PlainResponse, .. }) => error,
+        Err(error) => return Err(error),
+    };
+
+    request.https = false;
+    request.headers.retain(|(name, _)| !name.eq_ignore_ascii_case("authorization"));
+    let host = request.host.clone();
+
+    fetch(request).await.map(|_| HookOutcome::HttpFallback(host)).map_err(|_| error)
 }
 
 async fn http_request(pod_ip: Option<IpAddr>, target: &ProbeTarget) -> Result<GetRequest, CheckError> {

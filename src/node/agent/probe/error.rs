@@ -32,6 +32,8 @@ pub enum HttpError {
     #[error(transparent)]
     Exchange(#[from] hyper::Error),
 
+    #[error("http: server gave HTTP response to HTTPS client")]
+    PlainResponse,
     #[error("failed to parse Location header {location:?}: {source}")]
     Location { location: String, source: url::ParseError },
     #[error("unsupported protocol scheme {scheme:?}")]

@@ -4,7 +4,8 @@
 
 use super::error::{DownloadError, GetError, HttpError};
 use super::{ProbeResult, dial};
-use http_body_util::{BodyExt, Full, Limited};
+use http::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
+use http_body_util::{BodyExt, Full};
 use raftsman_util::tls::{Trust, client_config};
 use raftsman_util::{http1, task};
 use rustls::pki_types::ServerName;
@@ -50,8 +51,14 @@ pub(super) struct HttpResponse {
     status: u16,
     location: Option<String>,
     body: String,
-    /// The body exceeded the size limit or could not be read completely.
-    truncated: bool,
+    end: BodyEnd,
+}
+
+enum BodyEnd {
+    Complete,
+    /// The rest was not read.
+    TooLong,
+    Broken(GetError),
 }
 
 impl GetRequest {
@@ -131,7 +138,8 @@ pub async fn download(url: &str) -> Result<String, DownloadError> {
     };
 
     match fetch(get).await? {
-        HttpResponse { status: 200, truncated: false, body, .. } => Ok(body),
+        HttpResponse { status: 200, end: BodyEnd::Complete, body, .. } => Ok(body),
+        HttpResponse { status: 200, end: BodyEnd::Broken(error), .. } => Err(error.into()),
         HttpResponse { status: 200, .. } => Err(DownloadError::TooLong { url: url.to_owned() }),
         HttpResponse { status, .. } => Err(DownloadError::Status { url: url.to_owned(), status }),
     }
@@ -139,6 +147,7 @@ pub async fn download(url: &str) -> Result<String, DownloadError> {
 
 pub(super) async fn probe(get: GetRequest) -> ProbeResult {
     match fetch(get).await {
+        Ok(HttpResponse { end: BodyEnd::Broken(error), .. }) => ProbeResult::Error(error.to_string()),
         Ok(HttpResponse { status: 200..300, .. }) => ProbeResult::Success,
         Ok(HttpResponse { status: 300..400, body, .. }) => {
             ProbeResult::Warning(format!("Probe terminated redirects, Response body: {body}"))
@@ -168,22 +177,34 @@ async fn send_once(get: &GetRequest) -> Result<HttpResponse, HttpError> {
         return exchange(get, stream).await;
     }
 
+    // As in Go, the server name is the URL's host, whatever the `Host` header says. None is sent for an address.
+    let host =
+        get.host.rsplit_once(':').filter(|_| !get.host.ends_with(']')).map_or(get.host.as_str(), |(host, _)| host);
+    let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
+
     let (trust, name) = match get.verification {
-        TlsVerification::Skip => {
-            let peer = stream.peer_addr()?;
-            (Trust::SkipVerify, ServerName::IpAddress(peer.ip().into()))
-        }
-        TlsVerification::SystemRoots => {
-            let host =
-                Url::parse(&get.url()).ok().and_then(|url| url.host_str().map(str::to_owned)).unwrap_or_default();
-            (Trust::System, ServerName::try_from(host)?)
-        }
+        TlsVerification::Skip => (Trust::SkipVerify, name.unwrap_or(stream.peer_addr()?.ip().into())),
+        TlsVerification::SystemRoots => (Trust::System, name?),
     };
 
     let config = client_config(trust, None, &[]).map_err(|error| HttpError::TlsConfig(error.into()))?;
-    let stream = tokio_rustls::TlsConnector::from(Arc::new(config)).connect(name, stream).await?;
+    match tokio_rustls::TlsConnector::from(Arc::new(config)).connect(name, stream).await {
+        Ok(stream) => exchange(get, stream).await,
+        Err(error) if is_not_tls(&error) => Err(HttpError::PlainResponse),
+        Err(error) => Err(error.into()),
+    }
+}
 
-    exchange(get, stream).await
+/// Whether the response to the handshake does not begin like a TLS record.
+fn is_not_tls(error: &std::io::Error) -> bool {
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
+    matches!(cause, Some(rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType)))
+}
+
+/// Many TLS servers just close the connection, which Go accepts as the end of a body that has no length.
+fn lacks_close_notify(error: &hyper::Error) -> bool {
+    let cause = std::error::Error::source(error).and_then(|cause| cause.downcast_ref::<std::io::Error>());
+    cause.is_some_and(|cause| cause.kind() == std::io::ErrorKind::UnexpectedEof)
 }
 
 async fn exchange<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
@@ -206,17 +227,22 @@ async fn exchange<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
 
     // Read the body so that the server sees a complete exchange. An oversized body is not a failure.
     let limit = if get.verification == TlsVerification::Skip { MAX_PROBE_BODY_BYTES } else { MAX_DOWNLOAD_BYTES };
-    let mut body = Limited::new(response.into_body(), limit);
+    let is_framed = [CONTENT_LENGTH, TRANSFER_ENCODING].iter().any(|name| response.headers().contains_key(name));
+    let mut body = response.into_body();
     let mut read = Vec::new();
-    let mut truncated = false;
-    while let Some(frame) = body.frame().await {
-        let Ok(frame) = frame else {
-            truncated = true;
-            break;
-        };
-        read.extend(frame.data_ref().into_iter().flatten());
-    }
+    let end = loop {
+        match body.frame().await {
+            Some(Ok(frame)) => read.extend(frame.data_ref().into_iter().flatten()),
+            Some(Err(error)) if !is_framed && lacks_close_notify(&error) => break BodyEnd::Complete,
+            Some(Err(error)) => break BodyEnd::Broken(GetError { url: get.url(), source: error.into() }),
+            None => break BodyEnd::Complete,
+        }
+        if read.len() > limit {
+            read.truncate(limit);
+            break BodyEnd::TooLong;
+        }
+    };
 
     drop(connection);
-    Ok(HttpResponse { status, location, body: String::from_utf8_lossy(&read).into_owned(), truncated })
+    Ok(HttpResponse { status, location, body: String::from_utf8_lossy(&read).into_owned(), end })
 }

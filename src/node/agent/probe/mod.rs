@@ -11,7 +11,7 @@ mod target;
 mod tests;
 mod worker;
 
-pub use check::run_hook;
+pub use check::{HookOutcome, run_hook};
 pub use error::DownloadError;
 pub use http::download;
 pub use state::{Health, ProbeKind, ProbeResult, ProbeSettings, ResultCounter};

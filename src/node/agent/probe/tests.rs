@@ -1,6 +1,6 @@
 //! Tests for probe thresholds, targets and execution against a local listener.
 
-use super::check::{check as ask, run_hook};
+use super::check::{HookOutcome, check as ask, run_hook};
 use super::{
     Health, ProbeKind, ProbeResult, ProbeSettings, ProbeTarget, ProbeTasks, Prober, ResultCounter, resolve_target,
 };
@@ -148,6 +148,64 @@ async fn http_requests_have_the_headers_of_the_kubelet() {
 
     let (request, _) = tokio::join!(receive(), run_hook(&pods, "u", "c", address, &target));
     assert_eq!(request, expected("kube-lifecycle"));
+}
+
+/// Responds to the first bytes of one connection, and returns them.
+async fn respond_once(listener: &TcpListener, response: &[u8]) -> Vec<u8> {
+    let (mut stream, _) = listener.accept().await.unwrap();
+    let mut request = Vec::with_capacity(16 << 10);
+    stream.read_buf(&mut request).await.unwrap();
+
+    stream.write_all(response).await.unwrap();
+    request
+}
+
+#[tokio::test]
+async fn a_body_that_breaks_off_passes_a_hook_but_no_probe() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = listener.local_addr().unwrap().port();
+    let pods = FakePods::new();
+    let address = Some("127.0.0.1".parse().unwrap());
+    let target = ProbeTarget::Http { host: None, port, path: "/".to_owned(), https: false, headers: Vec::new() };
+    let response = |sent: usize| format!("HTTP/1.1 200 OK\r\ncontent-length: 100000\r\n\r\n{}", "x".repeat(sent));
+
+    let short = response(1);
+    let (_, result) = tokio::join!(respond_once(&listener, short.as_bytes()), ask(&pods, "u", "c", address, &target));
+    assert!(matches!(result, ProbeResult::Error(_)), "{result:?}");
+
+    let hook = run_hook(&pods, "u", "c", address, &target);
+    assert_eq!(tokio::join!(respond_once(&listener, short.as_bytes()), hook).1.unwrap(), HookOutcome::AsWritten);
+
+    let long = response(11 << 10);
+    let (_, result) = tokio::join!(respond_once(&listener, long.as_bytes()), ask(&pods, "u", "c", address, &target));
+    assert_eq!(result, ProbeResult::Success, "a probe reads only 10 KiB");
+}
+
+#[tokio::test]
+async fn https_names_its_host_and_only_a_hook_falls_back_to_http() {
+    const RESPONSE: &[u8] = b"HTTP/1.1 400 Bad Request\r\ncontent-length: 0\r\n\r\n";
+
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = listener.local_addr().unwrap().port();
+    let pods = FakePods::new();
+    let headers = [("Authorization", "secret"), ("X-Kept", "1")].map(|(name, value)| (name.into(), value.into()));
+    let host = Some("localhost".to_owned());
+    let target = ProbeTarget::Http { host, port, path: "/".to_owned(), https: true, headers: headers.into() };
+
+    let (hello, result) = tokio::join!(respond_once(&listener, RESPONSE), ask(&pods, "u", "c", None, &target));
+    assert!(String::from_utf8_lossy(&hello).contains("localhost"), "the handshake has no server name");
+    assert!(
+        matches!(&result, ProbeResult::Failure(text) if text.ends_with("HTTP response to HTTPS client")),
+        "{result:?}"
+    );
+
+    let serve = async {
+        respond_once(&listener, RESPONSE).await;
+        String::from_utf8(respond_once(&listener, RESPONSE).await).unwrap()
+    };
+    let (request, outcome) = tokio::join!(serve, run_hook(&pods, "u", "c", None, &target));
+    assert_eq!(outcome.unwrap(), HookOutcome::HttpFallback(format!("localhost:{port}")));
+    assert!(request.contains("x-kept: 1") && !request.contains("secret"), "{request}");
 }
 
 /// Starts a server that redirects between paths, and returns its port.

@@ -4,6 +4,7 @@
 
 use super::host_dns::{is_loopback, nameservers};
 use k8s_openapi::api::core::v1::Pod;
+use std::collections::HashSet;
 use std::net::IpAddr;
 
 /// The cluster and host DNS settings from which a pod's `resolv.conf` is built.
@@ -19,6 +20,9 @@ pub struct DnsSettings {
 
 const MAX_NAMESERVERS: usize = 3;
 const MAX_SEARCH_DOMAINS: usize = 32;
+const MAX_SEARCH_LINE_LEN: usize = 2048;
+/// Some versions of glibc abort at a longer search domain.
+const MAX_DOMAIN_LEN: usize = 253;
 
 #[derive(Default)]
 struct ResolvConf {
@@ -32,6 +36,36 @@ impl ResolvConf {
     fn set_option(&mut self, option: String) {
         self.options.retain(|existing| existing.split(':').next() != option.split(':').next());
         self.options.push(option);
+    }
+
+    /// Drops duplicates, and what exceeds the limits of resolver libraries. Returns the kubelet's messages about the latter.
+    fn fit_limits(&mut self) -> Vec<String> {
+        let mut messages = Vec::new();
+
+        dedup(&mut self.servers);
+        if self.servers.len() > MAX_NAMESERVERS {
+            self.servers.truncate(MAX_NAMESERVERS);
+            messages.push(format!(
+                "Nameserver limits were exceeded, some nameservers have been omitted, the applied nameserver line is: {}",
+                self.servers.join(" ")
+            ));
+        }
+
+        dedup(&mut self.searches);
+        let requested = self.searches.len();
+        self.searches.truncate(MAX_SEARCH_DOMAINS);
+        self.searches.retain(|domain| domain.len() <= MAX_DOMAIN_LEN);
+        while self.searches.join(" ").len() > MAX_SEARCH_LINE_LEN {
+            self.searches.pop();
+        }
+        if self.searches.len() < requested {
+            messages.push(format!(
+                "Search Line limits were exceeded, some search paths have been omitted, the applied search line is: {}",
+                self.searches.join(" ")
+            ));
+        }
+
+        messages
     }
 }
 
@@ -68,6 +102,15 @@ fn host_conf_for_pod(dns: &DnsSettings) -> ResolvConf {
 
 /// Renders the pod's `resolv.conf`.
 pub fn resolv_conf(pod: &Pod, dns: &DnsSettings) -> String {
+    render(requested_conf(pod, dns))
+}
+
+/// Describes the entries that [`resolv_conf`] has to leave out.
+pub fn omitted_dns_entries(pod: &Pod, dns: &DnsSettings) -> Vec<String> {
+    requested_conf(pod, dns).fit_limits()
+}
+
+fn requested_conf(pod: &Pod, dns: &DnsSettings) -> ResolvConf {
     let spec = pod.spec.as_ref();
     let policy = spec.and_then(|spec| spec.dns_policy.as_deref()).unwrap_or("ClusterFirst");
     let host_network = spec.and_then(|spec| spec.host_network).unwrap_or(false);
@@ -98,34 +141,26 @@ pub fn resolv_conf(pod: &Pod, dns: &DnsSettings) -> String {
         }
     }
 
-    render(conf)
+    conf
 }
 
-fn dedup(list: Vec<String>, limit: usize) -> Vec<String> {
-    let mut kept: Vec<String> = Vec::new();
-    for entry in list {
-        if !kept.contains(&entry) && kept.len() < limit {
-            kept.push(entry);
-        }
-    }
-    kept
+fn dedup(list: &mut Vec<String>) {
+    let mut seen = HashSet::new();
+    list.retain(|entry| seen.insert(entry.clone()));
 }
 
-fn render(conf: ResolvConf) -> String {
+fn render(mut conf: ResolvConf) -> String {
+    conf.fit_limits();
     let mut text = String::new();
 
-    let searches = dedup(conf.searches, MAX_SEARCH_DOMAINS);
-    if !searches.is_empty() {
-        text.push_str(&format!("search {}\n", searches.join(" ")));
+    if !conf.searches.is_empty() {
+        text.push_str(&format!("search {}\n", conf.searches.join(" ")));
     }
-
-    for server in dedup(conf.servers, MAX_NAMESERVERS) {
+    for server in conf.servers {
         text.push_str(&format!("nameserver {server}\n"));
     }
-
-    let options = dedup(conf.options, usize::MAX);
-    if !options.is_empty() {
-        text.push_str(&format!("options {}\n", options.join(" ")));
+    if !conf.options.is_empty() {
+        text.push_str(&format!("options {}\n", conf.options.join(" ")));
     }
 
     text
@@ -140,5 +175,27 @@ mod tests {
         let text = "nameserver 192.0.2.1\nsearch .\noptions ndots:1 edns0\noptions ndots:2\n";
         assert_eq!(render(parse_host_conf(text)), "nameserver 192.0.2.1\noptions edns0 ndots:2\n");
         assert_eq!(render(parse_host_conf("search corp.example. . corp.example\n")), "search corp.example\n");
+    }
+
+    #[test]
+    fn entries_beyond_a_limit_are_omitted_and_reported() {
+        let domains = |count: usize, length: usize| (0..count).map(|index| format!("{index:0length$}")).collect();
+
+        for (requested, kept) in
+            [(domains(32, 10), 32), (domains(33, 10), 32), (domains(9, 253), 8), (domains(1, 254), 0)]
+        {
+            let mut conf = ResolvConf { searches: requested, ..ResolvConf::default() };
+            let is_cut = kept < conf.searches.len();
+
+            assert_eq!(conf.fit_limits().len(), usize::from(is_cut));
+            assert_eq!(conf.searches.len(), kept);
+        }
+
+        let messages = |servers: &str| {
+            ResolvConf { servers: servers.split(' ').map(str::to_owned).collect(), ..ResolvConf::default() }
+                .fit_limits()
+        };
+        assert!(messages("a b a c").is_empty());
+        assert!(messages("a b c d")[0].ends_with("the applied nameserver line is: a b c"));
     }
 }

@@ -15,7 +15,7 @@ mod sysctls;
 
 pub use app_armor::{app_armor_or_default, needs_app_armor};
 pub use container::{BoundVolumes, container_spec, image_reference, with_default_tag};
-pub use dns::{DnsSettings, resolv_conf};
+pub use dns::{DnsSettings, omitted_dns_entries, resolv_conf};
 pub use env::{Environment, environment};
 pub use env_file::EnvFiles;
 pub use error::{EnvFileError, SpecError};

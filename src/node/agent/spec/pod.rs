@@ -28,10 +28,10 @@ fn fqdn(pod: &Pod, domain: &str) -> Option<String> {
 }
 
 /// Returns the hostname that the pod's containers see, and its FQDN.
-fn hostname_and_fqdn(pod: &Pod, node: &str, domain: &str) -> (String, Option<String>) {
+fn hostname_and_fqdn(pod: &Pod, host: &str, domain: &str) -> (String, Option<String>) {
     let spec = pod.spec.as_ref();
     if spec.and_then(|spec| spec.host_network) == Some(true) {
-        return (node.to_owned(), None);
+        return (host.to_owned(), None);
     }
     // The override is visible only inside the pod: DNS records use `hostname` and `subdomain`.
     match spec.and_then(|spec| spec.hostname_override.as_deref()).filter(|name| !name.is_empty()) {
@@ -54,7 +54,7 @@ pub fn forbidden_sysctl(pod: &Pod) -> Option<String> {
     Some(format!("forbidden sysctl: {name:?} not allowlisted: it would affect the host"))
 }
 
-/// Builds the sandbox spec. `node` is the hostname for `hostNetwork` pods, and `pids` the per-pod PID limit. A `fenced`
+/// Builds the sandbox spec. `host` is the hostname for `hostNetwork` pods, and `pids` the per-pod PID limit. A `fenced`
 /// pod runs only while the node's fencing lease is valid.
 ///
 /// # Errors
@@ -62,7 +62,7 @@ pub fn forbidden_sysctl(pod: &Pod) -> Option<String> {
 /// An invalid host alias IP, a sysctl that is not namespaced, or a hostname that is too long.
 pub fn pod_spec(
     pod: &Pod,
-    node: &str,
+    host: &str,
     pids: Option<u64>,
     dns: &DnsSettings,
     fenced: bool,
@@ -72,7 +72,7 @@ pub fn pod_spec(
     }
 
     let spec = pod.spec.clone().unwrap_or_default();
-    let (hostname, fqdn) = hostname_and_fqdn(pod, node, &dns.domain);
+    let (hostname, fqdn) = hostname_and_fqdn(pod, host, &dns.domain);
     let fqdn_as_hostname = spec.set_hostname_as_fqdn == Some(true);
     if let Some(fqdn) = fqdn.as_ref().filter(|fqdn| fqdn_as_hostname && fqdn.len() > MAX_NODENAME_LEN) {
         return Err(InvalidSpec::FqdnTooLong { fqdn: fqdn.clone() }.into());

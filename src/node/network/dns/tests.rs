@@ -258,6 +258,28 @@ fn preserves_case_of_query_name() {
 }
 
 #[test]
+fn forwarded_addresses_take_turns_behind_their_alias() {
+    let name = |text: &str| Name::from_ascii(text).unwrap();
+    let alias = RData::CNAME(hickory_proto::rr::rdata::CNAME(name("cdn.example.org.")));
+    let addresses = [0, 1, 2].map(|last| RData::A(hickory_proto::rr::rdata::A::new(192, 0, 2, last)));
+
+    let mut cached = Message::new(1, MessageType::Response, OpCode::Query);
+    cached.add_answer(Record::from_rdata(name("www.example.org."), 60, alias.clone()));
+    cached.add_answers(addresses.clone().map(|address| Record::from_rdata(name("cdn.example.org."), 60, address)));
+
+    for (id, first) in (0..).zip(&addresses) {
+        let mut request = Message::new(id, MessageType::Query, OpCode::Query);
+        request.add_query(Query::query(name("www.example.org."), RecordType::A));
+        let Reply::Forward(pending) = handle(&request.to_vec().unwrap(), &table(), Transport::Udp) else {
+            panic!("no question")
+        };
+
+        let answers = Message::from_vec(&pending.finish(Some(cached.clone()))).unwrap().answers;
+        assert_eq!((&answers[0].data, &answers[1].data, answers.len()), (&alias, first, 4));
+    }
+}
+
+#[test]
 fn accepts_only_matching_upstream_responses() {
     let query_for = |name: &str| Query::query(Name::from_ascii(name).unwrap(), RecordType::A);
     let key = QueryKey { query: query_for("www.example.org."), dnssec_ok: false, checking_disabled: false };

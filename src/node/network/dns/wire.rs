@@ -4,7 +4,7 @@ use crate::dns::cache::QueryKey;
 use crate::dns::lookup::{Resolution, resolve};
 use crate::dns::table::Table;
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode};
-use hickory_proto::rr::{DNSClass, RecordType};
+use hickory_proto::rr::{DNSClass, Record, RecordType};
 use hickory_proto::serialize::binary::{BinEncodable, BinEncoder};
 
 /// Largest UDP payload sent or accepted (the DNS Flag Day value).
@@ -84,13 +84,7 @@ pub fn handle(packet: &[u8], table: &Table, transport: Transport) -> Reply {
             let mut response = respond(&request, code);
             response.metadata.authoritative = true;
 
-            // Round-robin the records, because clients use the first.
-            if let Some(offset) = usize::from(request.metadata.id).checked_rem(records.len())
-                && !records.iter().any(|r| r.record_type() == RecordType::CNAME)
-            {
-                records.rotate_left(offset);
-            }
-
+            rotate(&mut records, request.metadata.id);
             response.add_answers(records).add_additionals(additionals);
             if let Some(soa) = soa {
                 response.add_authority(*soa);
@@ -98,6 +92,15 @@ pub fn handle(packet: &[u8], table: &Table, transport: Transport) -> Reply {
             Reply::Send(encode(&request, response, transport))
         }
     }
+}
+
+/// Round-robins the records that answer the question, because clients use the first. Aliases stay in front of them.
+fn rotate(answers: &mut [Record], query_id: u16) {
+    let last_type = answers.last().map(Record::record_type).filter(|kind| *kind != RecordType::CNAME);
+    let count = answers.iter().rev().take_while(|record| Some(record.record_type()) == last_type).count();
+
+    let (_, records) = answers.split_at_mut(answers.len() - count);
+    records.rotate_left(usize::from(query_id).checked_rem(count).unwrap_or(0));
 }
 
 impl PendingResponse {
@@ -117,6 +120,7 @@ impl PendingResponse {
                     message.metadata.authentic_data && self.response.answers.is_empty();
                 self.response.metadata.checking_disabled = self.key.checking_disabled;
 
+                rotate(&mut message.answers, self.request.metadata.id);
                 self.response.add_answers(message.answers);
                 self.response.add_authorities(message.authorities);
                 self.response.add_additionals(message.additionals);

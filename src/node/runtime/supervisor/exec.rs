@@ -96,6 +96,7 @@ fn run(
         .with_stderr(stderr?)
         .as_tenant()
         .with_detach(true)
+        .with_sub_cgroup(init_sub_cgroup(container))
         .with_process(Some(sys::proc_fd_path(&process)))
         .build();
     drop(report);
@@ -108,4 +109,40 @@ fn run(
     let terminal = listener.map(|listener| take_terminal(&listener)).transpose()?;
     let _ = fs::remove_file(&console);
     Ok(ExecProcess { pid, terminal })
+}
+
+/// On cgroup v2, a cgroup that gives controllers to its children can have no processes. That is the container's own if it
+/// runs systemd or Docker. As with runc, the command then joins the cgroup of the container's first process.
+fn init_sub_cgroup(container: &Container) -> Option<String> {
+    let cgroup = container.start.cgroup.trim_start_matches('/');
+    let controllers = fs::read_to_string(format!("/sys/fs/cgroup/{cgroup}/cgroup.subtree_control")).ok()?;
+    if controllers.trim().is_empty() {
+        return None;
+    }
+
+    let memberships = fs::read_to_string(format!("/proc/{}/cgroup", container.state.process.as_ref()?.pid)).ok()?;
+    sub_cgroup(&memberships, cgroup).map(str::to_owned)
+}
+
+/// The part of a process's v2 cgroup that lies below `parent`.
+fn sub_cgroup<'a>(memberships: &'a str, parent: &str) -> Option<&'a str> {
+    let path = memberships.lines().find_map(|line| line.strip_prefix("0::/"))?;
+    path.strip_prefix(parent)?.strip_prefix('/')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_command_joins_only_a_cgroup_below_its_containers() {
+        for (membership, expected) in [
+            ("0::/pods/p/c/init.scope", Some("init.scope")),
+            ("0::/pods/p/c", None),
+            ("0::/pods/p/c2/init.scope", None),
+            ("1:cpu:/pods/p/c/init.scope", None),
+        ] {
+            assert_eq!(sub_cgroup(membership, "pods/p/c"), expected, "{membership}");
+        }
+    }
 }

@@ -71,6 +71,10 @@ impl Volume for CsiVolume {
         block_on(context.host.drivers.mount(self, context, fencing))
     }
 
+    fn keeps_ownership_in_use(&self) -> bool {
+        false
+    }
+
     fn is_shared(&self, context: &VolumeContext) -> bool {
         context.host.drivers.get(&self.driver).is_some_and(|driver| self.needs_fs_group(driver.capabilities))
     }

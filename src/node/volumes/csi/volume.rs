@@ -142,6 +142,10 @@ impl CsiVolume {
             None => Ok(StringMap::new()),
         };
 
+        // A missing Secret that only an expansion needs must not keep the volume from being mounted.
+        let expansion = pending_expansion(volume, claim);
+        let expand_secret = source.node_expand_secret_ref.filter(|_| expansion.is_some());
+
         Ok(Self {
             handle: source.volume_handle,
             name,
@@ -155,10 +159,10 @@ impl CsiVolume {
             publish_context,
             stage_secrets: secrets(&source.node_stage_secret_ref)?,
             publish_secrets: secrets(&source.node_publish_secret_ref)?,
-            expand_secrets: secrets(&source.node_expand_secret_ref)?,
+            expand_secrets: secrets(&expand_secret)?,
             driver_spec,
             fencing_enabled: cache.driver(&source.driver).is_some_and(|driver| fences_volumes(driver)),
-            expansion: pending_expansion(volume, claim),
+            expansion,
             driver: source.driver,
         })
     }

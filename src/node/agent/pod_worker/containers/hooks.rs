@@ -8,7 +8,7 @@ use crate::pod_worker::handle::PodHandle;
 use crate::pod_worker::network::uses_host_network;
 use crate::pod_worker::probes::Probes;
 use crate::pod_worker::{WorkerContext, WorkerEvent};
-use crate::probe::{ProbeTarget, resolve_target, run_hook};
+use crate::probe::{HookOutcome, ProbeTarget, resolve_target, run_hook};
 use crate::span::spawn_in_span;
 use k8s_openapi::api::core::v1::{Container, LifecycleHandler, Pod, Probe};
 use raftsman_node_objects::pod::Containers;
@@ -67,8 +67,8 @@ impl Hooks {
 
             let result =
                 result.unwrap_or_else(|panic| Err(panic.record("pod-worker", "running a postStart hook").to_string()));
-            if let Err(error) = &result {
-                emit(&pod, Some(&name), EventMessage::hook_failed("PostStartHook", error));
+            if let Some(event) = event("PostStartHook", &result) {
+                emit(&pod, Some(&name), event);
             }
             let _ = waker
                 .send(WorkerEvent::PostStartFinished { container: name, attempt, succeeded: result.is_ok() })
@@ -116,8 +116,8 @@ impl Hooks {
                 Err(panic.record("pod-worker", format!("running the preStop hook of container {name}")).to_string())
             });
 
-            if let Err(error) = result {
-                emit(&pod, Some(&name), EventMessage::hook_failed("PreStopHook", &error));
+            if let Some(event) = event("PreStopHook", &result) {
+                emit(&pod, Some(&name), event);
             }
             finished.cancel();
         });
@@ -126,6 +126,14 @@ impl Hooks {
     /// A token that is cancelled when the container's latest `preStop` hook has finished.
     pub fn pre_stop_finished(&self, container: &str) -> Option<CancellationToken> {
         self.pre_stop_finished.get(container).cloned()
+    }
+}
+
+fn event(hook: &'static str, result: &Result<HookOutcome, String>) -> Option<EventMessage> {
+    match result {
+        Ok(HookOutcome::AsWritten) => None,
+        Ok(HookOutcome::HttpFallback(host)) => Some(EventMessage::hook_fell_back(host)),
+        Err(error) => Some(EventMessage::hook_failed(hook, error)),
     }
 }
 
@@ -159,11 +167,17 @@ fn post_start(container: &Container) -> Option<Hook> {
     Some(from_handler(container, container.lifecycle.as_ref()?.post_start.as_ref()?))
 }
 
-async fn run(pods: &dyn Pods, uid: &str, name: &str, address: Option<IpAddr>, hook: &Hook) -> Result<(), String> {
+async fn run(
+    pods: &dyn Pods,
+    uid: &str,
+    name: &str,
+    address: Option<IpAddr>,
+    hook: &Hook,
+) -> Result<HookOutcome, String> {
     match hook {
         Hook::Sleep(duration) => {
             tokio::time::sleep(*duration).await;
-            Ok(())
+            Ok(HookOutcome::AsWritten)
         }
         Hook::Action(Err(error)) => Err(error.clone()),
         Hook::Action(Ok(target)) => run_hook(pods, uid, name, address, target).await.map_err(|error| error.to_string()),
@@ -178,10 +192,10 @@ async fn run_within(
     name: &str,
     address: Option<IpAddr>,
     hook: &Hook,
-) -> Result<(), String> {
+) -> Result<HookOutcome, String> {
     match tokio::time::timeout(limit, run(pods, uid, name, address, hook)).await {
         Ok(result) => result,
-        Err(_) if matches!(hook, Hook::Sleep(_)) => Ok(()),
+        Err(_) if matches!(hook, Hook::Sleep(_)) => Ok(HookOutcome::AsWritten),
         Err(_) => Err(format!("timed out after {limit:?}")),
     }
 }

@@ -199,6 +199,10 @@ impl ContainerRunner {
         let bound = bound.map_err(|error| CreateContainerError::Config(error.to_string()))?;
 
         let mut spec = container_spec(pod, container, attempt, image, &env, bound, &facts)?;
+        let mut volume_groups = raftsman_node_volumes::volume_groups(pod, &self.cache.read());
+        volume_groups.retain(|group| !spec.security.supplemental_groups.contains(group));
+        spec.security.supplemental_groups.extend(volume_groups);
+
         let added = devices.add_to_spec(pod, container, &mut spec).await;
         added.map_err(|error| CreateContainerError::Transient(error.to_string()))?;
         if self.has_app_armor {

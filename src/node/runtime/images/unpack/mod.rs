@@ -87,13 +87,14 @@ fn check_depth(depth: usize) -> io::Result<()> {
     if depth > MAX_DEPTH { Err(invalid(format!("is nested in more than {MAX_DEPTH} directories"))) } else { Ok(()) }
 }
 
-/// Normalizes an entry path: strips the root and `.`, and rejects `..`.
+/// Normalizes an entry path: strips the root and `.`, and resolves `..` without following links.
 fn clean(path: &Path) -> io::Result<PathBuf> {
     let mut clean = PathBuf::new();
     for component in path.components() {
         match component {
             Component::Normal(name) => clean.push(name),
             Component::RootDir | Component::CurDir => {}
+            Component::ParentDir if clean.pop() => {}
             Component::ParentDir | Component::Prefix(_) => {
                 return Err(io::Error::new(io::ErrorKind::InvalidData, "escapes the layer"));
             }

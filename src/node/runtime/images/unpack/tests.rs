@@ -73,6 +73,16 @@ fn whiteouts_become_overlay_whiteouts() {
 }
 
 #[test]
+fn a_name_may_step_back_within_the_layer() {
+    let (target, result) = run(|tar| add(tar, "a/../b", EntryType::Regular, 0o644, b"x"));
+    result.unwrap();
+    assert!(target.path().join("b").is_file() && !target.path().join("a").exists());
+
+    let (_, result) = run(|tar| add(tar, "a/../../evil", EntryType::Regular, 0o644, b"x"));
+    assert!(result.unwrap_err().to_string().contains("escapes"));
+}
+
+#[test]
 fn entries_cannot_escape_layer() {
     let (_, result) = run(|tar| add(tar, "../evil", EntryType::Regular, 0o644, b"x"));
     assert!(result.unwrap_err().to_string().contains("escapes"));

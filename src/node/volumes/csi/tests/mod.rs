@@ -206,6 +206,52 @@ async fn volume_is_unstaged_after_its_last_pod() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_volume_in_use_gets_the_next_pods_fs_group() {
+    let fixture = Fixture::new();
+    let _driver = FakeDriver::start(&fixture.host.kubelet);
+    let watcher = fixture.watch_registrations();
+    fixture.wait_until(|drivers| drivers.get(NAME).is_some()).await;
+
+    fixture.volume("Filesystem");
+    fixture.put("storage.k8s.io/csidrivers", &json!({"metadata": {"name": NAME}, "spec": {"fsGroupPolicy": "File"}}));
+    let mut running = serde_json::to_value(&*pod("a", &claimed())).unwrap();
+    running["status"] =
+        json!({"phase": "Running", "containerStatuses": [{"name": "c", "containerID": "raftsman://1"}]});
+    fixture.put("pods", &running);
+
+    let mut next = pod("b", &claimed());
+    let context = serde_json::from_value(json!({"fsGroup": 2000})).unwrap();
+    Arc::make_mut(&mut next).spec.as_mut().unwrap().security_context = Some(context);
+    assert!(crate::claim::is_in_use("data", &next, &fixture.cache.read()));
+
+    let path = fixture.set_up(&next, &IssuedCredentials::default()).await.unwrap();
+    assert_eq!(std::os::unix::fs::MetadataExt::gid(&path.metadata().unwrap()), 2000);
+    watcher.abort();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_volume_gives_its_group_and_mounts_without_the_secret_for_expansion() {
+    let fixture = Fixture::new();
+    let _driver = FakeDriver::start(&fixture.host.kubelet);
+    let watcher = fixture.watch_registrations();
+    fixture.wait_until(|drivers| drivers.get(NAME).is_some()).await;
+
+    fixture.volume("Filesystem");
+    let mut volume = serde_json::to_value(&**fixture.cache.read().volume("pv").unwrap()).unwrap();
+    volume["spec"]["csi"]["nodeExpandSecretRef"] = json!({"namespace": "ns", "name": "absent"});
+    let pod = pod("a", &claimed());
+
+    for (annotation, expected) in [("1234", vec![1234]), ("-1", vec![]), ("staff", vec![])] {
+        volume["metadata"]["annotations"] = json!({"pv.beta.kubernetes.io/gid": annotation});
+        fixture.put("persistentvolumes", &volume);
+        assert_eq!(Vec::from_iter(crate::volume_groups(&pod, &fixture.cache.read())), expected);
+    }
+
+    fixture.set_up(&pod, &IssuedCredentials::default()).await.unwrap();
+    watcher.abort();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn inline_volume_gets_pod_info_secrets_and_tokens() {
     let fixture = Fixture::new();
     let (driver, _serving) = FakeDriver::start(&fixture.host.kubelet);
