@@ -1,18 +1,23 @@
-//! Every kind of stream to a pod, over each of its protocols, delivers every byte and the exit code.
+//! Every kind of stream to a pod or through the gateway, over each of its protocols, delivers every byte and the exit code,
+//! or fails.
 //!
-//! All transfers run at once to one node, next to streams that nobody reads. A seed chooses the data, the sizes of reads and
-//! writes, the pauses and the exit codes. `RAFTSMAN_SEED` repeats them, although not the timing.
+//! All transfers run at once, next to streams that nobody reads. A seed chooses the data, the sizes of reads and writes, the
+//! pauses and the exit codes. `RAFTSMAN_SEED` repeats them, although not the timing. `chaos-tests/bugs/streams.patch` puts
+//! back the faults that this step must find.
 
+mod gateway;
 mod transfer;
 mod websocket;
 
 use crate::cluster::Cluster;
+use crate::lab::run;
 use crate::measurements::Measurements;
 use crate::steps::concurrent::concurrently;
 use crate::steps::output_watcher::OutputWatcher;
 use crate::steps::pod;
 use anyhow::{Context, Result, ensure};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use parking_lot::Mutex;
 use raftsman_util::splitmix::SplitMix64;
 use serde_json::{Value, json};
 use std::io::Read as _;
@@ -24,11 +29,18 @@ use transfer::Transfer;
 use websocket::WebSocket;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
-const NODE: &str = "n1";
 const PODS: &str = "/api/v1/namespaces/default/pods";
 
-/// Serves `/tmp` over HTTP on port 8080, and echoes on port 9000.
-const SERVER: &str = "streams";
+/// A pod that serves `/tmp` over HTTP on port 8080, and echoes on port 9000.
+#[derive(Debug, Clone, Copy)]
+struct Server {
+    name: &'static str,
+    node: &'static str,
+}
+
+const DIRECT: Server = Server { name: "streams", node: "n1" };
+/// Masters reach its node only through reverse tunnels.
+const TUNNELED: Server = Server { name: "streams-tunneled", node: "n2" };
 const SERVER_SCRIPT: &str = "httpd -p 8080 -h /tmp; nc -ll -p 9000 -e cat";
 
 #[derive(Debug, Clone, Copy)]
@@ -40,16 +52,55 @@ enum Client {
 
 #[derive(Debug, Clone, Copy)]
 enum Case {
-    Exec(Client),
+    Exec(Client, Server),
     AttachAndLogs(Client),
     /// A stalled client is killed.
     CutAttach(Client),
-    PortForward(Client),
-    Proxy,
-    /// All input is one message, as the Python client sends it.
-    ExecInOneMessage,
-    PortForwardInOneMessage,
+    PortForward(Client, Server),
+    Proxy(Server),
+    /// All input is one message of this subprotocol, as the Python client sends it.
+    ExecInOneMessage(&'static str),
+    PortForwardInOneMessage(&'static str),
+    Gateway(gateway::Case),
 }
+
+/// The cases with the whole payload, which exceeds every buffer and default limit on their paths.
+const MAIN_CASES: [Case; 14] = [
+    Case::Exec(Client::KubectlWebSocket, DIRECT),
+    Case::Exec(Client::KubectlSpdy, DIRECT),
+    Case::Exec(Client::Raftsman, DIRECT),
+    Case::AttachAndLogs(Client::KubectlWebSocket),
+    Case::AttachAndLogs(Client::KubectlSpdy),
+    Case::CutAttach(Client::KubectlWebSocket),
+    Case::CutAttach(Client::KubectlSpdy),
+    Case::PortForward(Client::KubectlWebSocket, DIRECT),
+    Case::PortForward(Client::KubectlSpdy, DIRECT),
+    Case::Proxy(DIRECT),
+    Case::ExecInOneMessage("v4.channel.k8s.io"),
+    Case::PortForwardInOneMessage("v4.channel.k8s.io"),
+    Case::Gateway(gateway::Case::Tunnel),
+    Case::Gateway(gateway::Case::Http1(gateway::Backend::Http1)),
+];
+
+/// Variants of those, which get a part of the payload.
+const SHORT_CASES: [Case; 14] = [
+    Case::Exec(Client::KubectlWebSocket, TUNNELED),
+    Case::PortForward(Client::KubectlSpdy, TUNNELED),
+    Case::Proxy(TUNNELED),
+    Case::ExecInOneMessage("v4.base64.channel.k8s.io"),
+    Case::ExecInOneMessage("channel.k8s.io"),
+    Case::ExecInOneMessage("base64.channel.k8s.io"),
+    Case::ExecInOneMessage(""),
+    Case::PortForwardInOneMessage("v4.base64.channel.k8s.io"),
+    Case::Gateway(gateway::Case::Http1(gateway::Backend::Http2)),
+    Case::Gateway(gateway::Case::Http2(gateway::Backend::Http1)),
+    Case::Gateway(gateway::Case::Http2(gateway::Backend::Http2)),
+    Case::Gateway(gateway::Case::StreamLimit),
+    Case::Gateway(gateway::Case::CutResponse),
+    Case::Gateway(gateway::Case::CutTunnel),
+];
+/// More than the windows of a tunnel and of the connection inside it.
+const SHORT_PAYLOAD_BYTES: usize = 3 << 20;
 
 pub fn deliver_every_byte(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let seed = match std::env::var("RAFTSMAN_SEED") {
@@ -66,38 +117,68 @@ fn run_cases(c: &Cluster, seed: u64) -> Result<()> {
     let mut random = SplitMix64::new(seed);
     let payload = transfer::payload(&mut random);
 
-    start_pod(c, SERVER, SERVER_SCRIPT)?;
-    c.kubectl_with(&["exec", "-i", SERVER, "--", "sh", "-c", "cat >/tmp/payload"], &payload)?.ok()?;
+    let short_payload = &payload[..SHORT_PAYLOAD_BYTES];
+
+    let _blocked = BlockedNodePort::new(c, TUNNELED.node)?;
+    concurrently([(DIRECT, payload.as_str()), (TUNNELED, short_payload)], |(server, payload)| {
+        start_pod(c, server.name, server.node, SERVER_SCRIPT)?;
+        c.kubectl_with(&["exec", "-i", server.name, "--", "sh", "-c", "cat >/tmp/payload"], payload)?.ok().map(drop)
+    })?;
+    let gateway = gateway::Gateway::start(c)?;
     let _stalled = stall_streams(c)?;
 
-    let kubectl_cases = [Client::KubectlWebSocket, Client::KubectlSpdy].into_iter().flat_map(|client| {
-        [Case::Exec(client), Case::AttachAndLogs(client), Case::CutAttach(client), Case::PortForward(client)]
-    });
-    let other_cases =
-        [Case::Exec(Client::Raftsman), Case::Proxy, Case::ExecInOneMessage, Case::PortForwardInOneMessage];
-    let cases =
-        kubectl_cases.chain(other_cases).map(|case| (case, Transfer::new(payload.as_bytes(), random.next_u64())));
+    let main_cases = MAIN_CASES.map(|case| (case, payload.as_str()));
+    let cases = main_cases.into_iter().chain(SHORT_CASES.map(|case| (case, short_payload)));
+    let cases = cases.map(|(case, payload)| (case, Transfer::new(payload.as_bytes(), random.next_u64())));
+    concurrently(cases, |(case, transfer)| case.run(c, &gateway, &transfer).with_context(|| format!("{case:?}")))?;
 
-    concurrently(cases, |(case, transfer)| case.run(c, &transfer).with_context(|| format!("{case:?}")))
+    cut_at_node(c)
 }
 
 impl Case {
-    fn run(self, c: &Cluster, transfer: &Transfer<'_>) -> Result<()> {
+    fn run(self, c: &Cluster, gateway: &gateway::Gateway, transfer: &Transfer<'_>) -> Result<()> {
         match self {
-            Self::Exec(client) => {
+            Self::Exec(client, server) => {
                 let code = transfer.exit_code();
                 let script = format!("cat; exit {code}");
-                transfer.echo_through(client.command(c, &["exec", "-i", SERVER, "--", "sh", "-c", &script]), code)
+                transfer.echo_through(client.command(c, &["exec", "-i", server.name, "--", "sh", "-c", &script]), code)
             }
             Self::AttachAndLogs(client) => attach_and_logs(c, client, transfer),
             Self::CutAttach(client) => cut_attach(c, client),
-            Self::PortForward(client) => port_forward(c, client, transfer),
-            Self::Proxy => {
-                transfer.download(c.kubectl_command(&["get", "--raw", &format!("{PODS}/{SERVER}:8080/proxy/payload")]))
-            }
-            Self::ExecInOneMessage => exec_in_one_message(c, transfer),
-            Self::PortForwardInOneMessage => port_forward_in_one_message(c, transfer),
+            Self::PortForward(client, server) => port_forward(c, client, server, transfer),
+            Self::Proxy(server) => transfer.download(server.download(c, "payload")),
+            Self::ExecInOneMessage(protocol) => exec_in_one_message(c, protocol, transfer),
+            Self::PortForwardInOneMessage(protocol) => port_forward_in_one_message(c, protocol, transfer),
+            Self::Gateway(case) => gateway.run(case, transfer),
         }
+    }
+}
+
+impl Server {
+    fn download(self, c: &Cluster, file: &str) -> Command {
+        c.kubectl_command(&["get", "--raw", &format!("{PODS}/{}:8080/proxy/{file}", self.name)])
+    }
+}
+
+/// Keeps masters from dialing a node, until it is dropped.
+struct BlockedNodePort {
+    namespace: String,
+}
+
+impl BlockedNodePort {
+    fn new(c: &Cluster, node: &str) -> Result<Self> {
+        let namespace = format!("--net=/run/netns/{}-{node}", c.name);
+        let table =
+            "table ip test-streams { chain inbound { type filter hook input priority 0; tcp dport 6445 drop; }; }";
+
+        run("nsenter", &[&namespace, "nft", table])?;
+        Ok(Self { namespace })
+    }
+}
+
+impl Drop for BlockedNodePort {
+    fn drop(&mut self) {
+        let _ = run("nsenter", &[&self.namespace, "nft", "delete table ip test-streams"]);
     }
 }
 
@@ -149,19 +230,49 @@ fn stall(mut command: Command) -> Result<Background> {
 
 /// Enough unread input and output to fill a window that all streams to the node share.
 fn stall_streams(c: &Cluster) -> Result<Vec<Background>> {
-    let exec = ["exec", "-i", SERVER, "--", "cat", "/tmp/payload"];
-    let download = ["get", "--raw", &format!("{PODS}/{SERVER}:8080/proxy/payload")];
+    let exec = ["exec", "-i", DIRECT.name, "--", "cat", "/tmp/payload"];
 
     let execs = [Client::KubectlWebSocket, Client::KubectlSpdy].map(|client| client.command(c, &exec));
-    let downloads = (0..6).map(|_| c.kubectl_command(&download));
+    let downloads = (0..6).map(|_| DIRECT.download(c, "payload"));
 
     execs.into_iter().chain(downloads).map(stall).collect()
 }
 
-fn start_pod(c: &Cluster, name: &str, script: &str) -> Result<()> {
+/// No client reports success if the node's agent dies in the middle of its stream.
+fn cut_at_node(c: &Cluster) -> Result<()> {
+    let Server { name, node } = TUNNELED;
+    c.kubectl(&["exec", name, "--", "sh", "-c", "truncate -s 1G /tmp/endless; echo started >/proc/1/fd/1"])?.ok()?;
+
+    let exec = ["exec", name, "--", "sh", "-c", "echo started; sleep 600"];
+    let execs =
+        [Client::KubectlWebSocket, Client::KubectlSpdy, Client::Raftsman].map(|client| client.command(c, &exec));
+    let others = [c.kubectl_command(&["logs", "-f", name]), TUNNELED.download(c, "endless")];
+
+    let commands: Vec<Command> = execs.into_iter().chain(others).collect();
+    let clients = Mutex::new(Vec::new());
+    concurrently(commands, |command| {
+        let client = stall(transfer::with_timeout(&command))?;
+        clients.lock().push((command, client));
+        Ok(())
+    })?;
+
+    c.kill_process(node)?;
+    let failed = concurrently(clients.into_inner(), |(command, mut client)| {
+        std::io::copy(client.0.stdout.as_mut().context("no output")?, &mut std::io::sink())?;
+        let status = client.0.wait()?;
+
+        ensure!(status.code() == Some(1), "{command:?} ended with {status} after its node's agent was killed");
+        Ok(())
+    });
+
+    c.host("start", node)?;
+    failed
+}
+
+fn start_pod(c: &Cluster, name: &str, node: &str, script: &str) -> Result<()> {
     let mut manifest: Value = serde_json::from_str(&pod(name, script))?;
     manifest["metadata"]["labels"]["step"] = json!("streams");
-    manifest["spec"]["nodeName"] = json!(NODE);
+    manifest["spec"]["nodeName"] = json!(node);
     manifest["spec"]["restartPolicy"] = json!("Never");
     manifest["spec"]["containers"][0]["stdin"] = json!(true);
     manifest["spec"]["containers"][0]["stdinOnce"] = json!(true);
@@ -172,15 +283,26 @@ fn start_pod(c: &Cluster, name: &str, script: &str) -> Result<()> {
 
 fn attach_and_logs(c: &Cluster, client: Client, transfer: &Transfer<'_>) -> Result<()> {
     let name = client.pod_name("attach");
-    start_pod(c, &name, "cat")?;
+    start_pod(c, &name, DIRECT.node, "cat")?;
 
     transfer.echo_through(client.command(c, &["attach", "--quiet", "-i", &name]), 0).context("attach")?;
-    transfer.download(c.kubectl_command(&["logs", "-f", &name])).context("logs")
+
+    // Each variant of this case reads the log in other ways.
+    let (follower, protocol) = match client {
+        Client::KubectlSpdy => (Client::Raftsman, "base64.binary.k8s.io"),
+        _ => (client, "binary.k8s.io"),
+    };
+    let over_websocket = || {
+        let (_kubectl, socket) = open_websocket(c, &format!("{name}/log"), protocol)?;
+        transfer.expect(&socket.receive_plain()?).context(protocol)
+    };
+    transfer::both_ways(over_websocket, || transfer.download(follower.command(c, &["logs", "-f", &name])))
+        .context("logs")
 }
 
 fn cut_attach(c: &Cluster, client: Client) -> Result<()> {
     let name = client.pod_name("cut");
-    start_pod(c, &name, "head -c 1; head -c 30000000 /dev/zero")?;
+    start_pod(c, &name, DIRECT.node, "head -c 1; head -c 30000000 /dev/zero")?;
 
     let stalled = stall(client.command(c, &["attach", "--quiet", "-i", &name]))?;
     c.k(&format!("exec {name} -- true")).context("exec next to a stalled attach")?;
@@ -207,8 +329,8 @@ fn connect_through(c: &Cluster, command: Command) -> Result<(OutputWatcher, TcpS
     Ok((listener, stream))
 }
 
-fn port_forward(c: &Cluster, client: Client, transfer: &Transfer<'_>) -> Result<()> {
-    let command = client.command(c, &["port-forward", "--address=127.0.0.1", SERVER, ":9000"]);
+fn port_forward(c: &Cluster, client: Client, server: Server, transfer: &Transfer<'_>) -> Result<()> {
+    let command = client.command(c, &["port-forward", "--address=127.0.0.1", server.name, ":9000"]);
     let (_kubectl, stream) = connect_through(c, command)?;
 
     let send = || {
@@ -218,33 +340,40 @@ fn port_forward(c: &Cluster, client: Client, transfer: &Transfer<'_>) -> Result<
     transfer::both_ways(send, || transfer.expect_from(&stream))
 }
 
-fn open_websocket(c: &Cluster, subresource: &str) -> Result<(OutputWatcher, WebSocket)> {
+/// `path` begins with the pod's name.
+fn open_websocket(c: &Cluster, path: &str, protocol: &str) -> Result<(OutputWatcher, WebSocket)> {
     let (kubectl, stream) = connect_through(c, c.kubectl_command(&["proxy", "--port=0", "--reject-paths=^$"]))?;
 
-    Ok((kubectl, WebSocket::open(stream, &format!("{PODS}/{SERVER}/{subresource}"))?))
+    Ok((kubectl, WebSocket::open(stream, &format!("{PODS}/{path}"), protocol)?))
 }
 
-fn exec_in_one_message(c: &Cluster, transfer: &Transfer<'_>) -> Result<()> {
+fn exec_in_one_message(c: &Cluster, protocol: &str, transfer: &Transfer<'_>) -> Result<()> {
     let code = transfer.exit_code();
     let script = format!("head+-c+{}%3Bexit+{code}", transfer.payload.len());
-    let (_kubectl, socket) =
-        open_websocket(c, &format!("exec?stdin=1&stdout=1&command=sh&command=-c&command={script}"))?;
+    let path = format!("{}/exec?stdin=1&stdout=1&command=sh&command=-c&command={script}", DIRECT.name);
+    let (_kubectl, socket) = open_websocket(c, &path, protocol)?;
 
     let mut channels = Default::default();
     transfer::both_ways(|| socket.send(0, transfer.payload), || socket.receive(&mut channels, |_| false))?;
     let [_, stdout, _, status] = channels;
+    transfer.expect(&stdout)?;
 
-    let status: Value = serde_json::from_slice(&status).context("no status")?;
-    let reported = status["details"]["causes"][0]["message"].as_str().and_then(|code| code.parse::<i32>().ok());
-    ensure!(reported == Some(code), "expected exit code {code}: {status}");
-    transfer.expect(&stdout)
+    // Before v4, the status is only its message.
+    let status = String::from_utf8(status)?;
+    let has_code = match protocol.starts_with("v4.") {
+        true => serde_json::from_str::<Value>(&status)?["details"]["causes"][0]["message"] == json!(code.to_string()),
+        false => status.ends_with(&format!("exit status {code}")),
+    };
+    ensure!(has_code, "expected exit code {code}: {status}");
+
+    Ok(())
 }
 
-fn port_forward_in_one_message(c: &Cluster, transfer: &Transfer<'_>) -> Result<()> {
+fn port_forward_in_one_message(c: &Cluster, protocol: &str, transfer: &Transfer<'_>) -> Result<()> {
     // Each channel begins with the port number.
     const PREFIX: usize = 2;
 
-    let (_kubectl, socket) = open_websocket(c, "portforward?ports=9000")?;
+    let (_kubectl, socket) = open_websocket(c, &format!("{}/portforward?ports=9000", DIRECT.name), protocol)?;
 
     let mut channels = Default::default();
     let is_complete = |channels: &websocket::Channels| channels[0].len() >= PREFIX + transfer.payload.len();

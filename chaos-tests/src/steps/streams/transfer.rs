@@ -13,7 +13,7 @@ const MAX_PIECE_BYTES: u64 = 256 << 10;
 /// Longer than two heartbeats, and than a server waits for the reply to a close frame.
 const LONG_PAUSE: Duration = Duration::from_secs(12);
 
-/// Lines of random length, some of which are longer than an entry of a container's log.
+/// Lines of random length, some of which are longer than an entry of a container's log. The last has no newline.
 pub fn payload(random: &mut SplitMix64) -> String {
     let mut text = String::new();
 
@@ -23,7 +23,7 @@ pub fn payload(random: &mut SplitMix64) -> String {
         text.push('\n');
     }
 
-    text
+    text + "end"
 }
 
 /// One transfer of the payload.
@@ -105,7 +105,7 @@ impl<'a> Transfer<'a> {
 }
 
 /// Makes a stream that hangs fail the step.
-fn with_timeout(command: &Command) -> Command {
+pub fn with_timeout(command: &Command) -> Command {
     let mut limited = Command::new("timeout");
     limited.arg(TIMEOUT.as_secs().to_string()).arg(command.get_program()).args(command.get_args());
     limited.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
