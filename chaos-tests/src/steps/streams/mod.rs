@@ -285,7 +285,8 @@ fn attach_and_logs(c: &Cluster, client: Client, transfer: &Transfer<'_>) -> Resu
     let name = client.pod_name("attach");
     start_pod(c, &name, DIRECT.node, "cat")?;
 
-    transfer.echo_through(client.command(c, &["attach", "--quiet", "-i", &name]), 0).context("attach")?;
+    let attach = client.command(c, &["attach", "--quiet", "-i", &name]);
+    transfer.pausing_early().echo_through(attach, 0).context("attach")?;
 
     // Each variant of this case reads the log in other ways.
     let (follower, protocol) = match client {

@@ -5,13 +5,16 @@ use anyhow::{Context, Result, bail, ensure};
 use raftsman_util::splitmix::SplitMix64;
 use std::io::{Read, Write};
 use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 /// More than the buffers along any path hold, and than the default limits of gRPC messages and WebSocket frames.
 const PAYLOAD_BYTES: usize = 20 << 20;
 const MAX_PIECE_BYTES: u64 = 256 << 10;
 /// Longer than two heartbeats, and than a server waits for the reply to a close frame.
-const LONG_PAUSE: Duration = Duration::from_secs(12);
+const LONG_PAUSE: Duration = Duration::from_secs(11);
+/// A sender that makes no progress for this long counts as blocked.
+const BLOCKED_AFTER: Duration = Duration::from_secs(1);
 
 /// Lines of random length, some of which are longer than an entry of a container's log. The last has no newline.
 pub fn payload(random: &mut SplitMix64) -> String {
@@ -30,11 +33,19 @@ pub fn payload(random: &mut SplitMix64) -> String {
 pub struct Transfer<'a> {
     pub payload: &'a [u8],
     seed: u64,
+    /// The reader's long pause begins within this many bytes.
+    pause_within: usize,
+    unsent: AtomicUsize,
 }
 
 impl<'a> Transfer<'a> {
     pub fn new(payload: &'a [u8], seed: u64) -> Self {
-        Self { payload, seed }
+        Self { payload, seed, pause_within: payload.len(), unsent: AtomicUsize::new(payload.len()) }
+    }
+
+    /// The same transfer, with a pause that is sure to block the sender.
+    pub fn pausing_early(&self) -> Self {
+        Self { pause_within: MAX_PIECE_BYTES as usize, ..Self::new(self.payload, self.seed) }
     }
 
     /// Not 0 or 1, which a client reports by itself.
@@ -50,6 +61,7 @@ impl<'a> Transfer<'a> {
             let (piece, after) = rest.split_at(rest.len().min(1 + random.below(MAX_PIECE_BYTES) as usize));
             writer.write_all(piece).with_context(|| format!("{} bytes were not sent", rest.len()))?;
             rest = after;
+            self.unsent.store(rest.len(), Ordering::Relaxed);
         }
 
         Ok(())
@@ -58,15 +70,31 @@ impl<'a> Transfer<'a> {
     /// Reads to the end, with short pauses and a long one. Early, that blocks the sender; late, the sender has finished.
     pub fn expect_from(&self, mut reader: impl Read) -> Result<()> {
         let mut random = SplitMix64::new(!self.seed);
-        let mut long_pause_at = Some(random.below(self.payload.len() as u64) as usize);
+        let mut long_pause_at = Some(random.below(self.pause_within as u64) as usize);
         let mut received = Vec::new();
 
         while reader.by_ref().take(1 + random.below(MAX_PIECE_BYTES)).read_to_end(&mut received)? > 0 {
-            let is_long = long_pause_at.take_if(|at| *at <= received.len()).is_some();
-            std::thread::sleep(if is_long { LONG_PAUSE } else { Duration::from_millis(random.below(10)) });
+            if long_pause_at.take_if(|at| *at <= received.len()).is_some() {
+                self.pause();
+            }
+            std::thread::sleep(Duration::from_millis(random.below(10)));
         }
 
         self.expect(&received)
+    }
+
+    /// Counts from when the buffers on the path are full, which takes a while on a busy machine.
+    fn pause(&self) {
+        loop {
+            let before = self.unsent.load(Ordering::Relaxed);
+            std::thread::sleep(BLOCKED_AFTER);
+
+            if self.unsent.load(Ordering::Relaxed) == before {
+                break;
+            }
+        }
+
+        std::thread::sleep(LONG_PAUSE);
     }
 
     pub fn expect(&self, received: &[u8]) -> Result<()> {
