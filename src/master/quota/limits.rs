@@ -23,6 +23,10 @@ const EMPTY_SEGMENTS: u64 = 4;
 /// The part of the reserve that a pod may take, probe by probe, in its first quarter of an hour on a full disk.
 const PROBE_ALLOWANCE: u64 = 12 * MIB;
 
+/// The log's reserve takes at most this fraction of the disk, and this many segments.
+const LOG_RESERVE_DIVISOR: u64 = 32;
+const MAX_RESERVED_SEGMENTS: u64 = 4;
+
 /// Maximum bytes of history that a leader keeps.
 pub(crate) const MAX_HISTORY: u64 = 256 * MIB;
 
@@ -100,6 +104,11 @@ impl Limits {
         2 * self.headroom(data)
     }
 
+    /// The number of segments into which the log can grow while something keeps the disk full.
+    pub(crate) fn reserved_segments(self) -> u64 {
+        (self.disk / LOG_RESERVE_DIVISOR / self.segment()).min(MAX_RESERVED_SEGMENTS)
+    }
+
     /// The size of the [reserve file](super::Reserve), which holds disk space that a master frees on a full disk. It covers a
     /// new segment, a snapshot, and the probes that are lost first. It is rounded up so that the file is seldom resized.
     pub(crate) fn reserve(self, data: u64) -> u64 {
@@ -126,7 +135,7 @@ mod tests {
         for disk in [128 * MIB, 768 * MIB, GIB, 10 * GIB, 1000 * GIB] {
             let limits = Limits::new(disk, u64::MAX, None);
             let data = limits.quota + history_bytes(limits.quota);
-            let log = limits.log() + EMPTY_SEGMENTS * limits.segment();
+            let log = limits.log() + (EMPTY_SEGMENTS + limits.reserved_segments()) * limits.segment();
             let needed = data + log + limits.reserve(data) + limits.headroom(data);
             assert!(needed <= disk, "{needed} of {disk} bytes");
         }

@@ -3,6 +3,7 @@
 use crate::limits::{Limits, MIB};
 use crate::machine::{DiskSpace, free_inodes};
 use crate::release::{ReleasePlanner, Step};
+use raftsman_store::LOG_RESERVE_DIR;
 use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::fd::AsRawFd;
@@ -23,7 +24,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The file `reserve` in the store's directory, and the empty files in `reserve-inodes` beside it.
 ///
 /// On a full disk they are released as soon as nothing else would take their place (see [`crate::release`]), and they are
-/// allocated again once the disk has room.
+/// allocated again once the disk has room. Until that release, the log takes the files in [`LOG_RESERVE_DIR`] by itself.
 #[derive(Debug)]
 pub struct Reserve {
     directory: PathBuf,
@@ -102,6 +103,7 @@ impl Reserve {
             return Ok(());
         }
 
+        let free = self.allocate_segments(data, free)?;
         self.resize_file(data, free)?;
         self.allocate_inodes()
     }
@@ -146,6 +148,30 @@ impl Reserve {
         let files = (0..RESERVED_INODES).rev().map(|number| self.inode_dir().join(number.to_string()));
 
         files.filter(|file| file.exists()).take(count as usize).try_for_each(fs::remove_file)
+    }
+
+    /// Replaces the files that the log has taken, but not out of the disk's headroom. Returns the space that is then free.
+    fn allocate_segments(&self, data: u64, mut free: u64) -> io::Result<u64> {
+        let directory = self.directory.join(LOG_RESERVE_DIR);
+        let size = self.limits.segment();
+
+        for number in 0..self.limits.reserved_segments() {
+            let path = directory.join(number.to_string());
+            let is_reserved = fs::metadata(&path).is_ok_and(|metadata| metadata.len() == size);
+            if is_reserved || free < size + self.limits.headroom(data) / 4 * 5 {
+                continue;
+            }
+
+            // The log takes only a file of its size, which this has once it is completely allocated.
+            fs::create_dir_all(&directory)?;
+            let file = File::create(path)?;
+            let length = size.try_into().map_err(io::Error::other)?;
+            nix::fcntl::posix_fallocate(file.as_raw_fd(), 0, length)?;
+            file.sync_all()?;
+            free -= size;
+        }
+
+        Ok(free)
     }
 
     /// Never grows the file into the disk's headroom.

@@ -34,6 +34,7 @@ pub mod files;
 mod join_on_drop;
 mod lineage;
 mod log;
+mod log_reserve;
 mod member;
 mod metrics;
 mod peers;
@@ -54,6 +55,7 @@ pub use config::{HistoryLimits, MemberAddress, Profile, StoreConfig};
 #[cfg(any(test, feature = "sim"))]
 pub use encryption::MemoryKeyStore;
 pub use encryption::{EncryptionConfig, EncryptionStatus, KeyStore, PendingReencryption};
+pub use log_reserve::LOG_RESERVE_DIR;
 pub use member::{is_tiebreaker, last_member_id, raise_priority, was_removed};
 pub use peers::{MASTERS, PeerPort, PeersService};
 pub use peers_file::{PeersFile, SavedMaster, SavedPeers};

@@ -170,3 +170,43 @@ async fn a_full_store_on_a_small_disk_survives_rewrites() {
     assert!((0..18).all(|n| view.get(&key(n)).is_some()));
     master.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_master_goes_on_writing_while_a_pod_keeps_the_disk_full() {
+    let Some(mount) = small_disk("a_master_goes_on_writing_while_a_pod_keeps_the_disk_full") else { return };
+    let master = Master::start(&mount).await;
+    let directory = mount.join("store");
+    Reserve::new(&directory, Limits::detect(&directory, None)).maintain(0, u64::MAX).unwrap();
+
+    let mut ballast = std::fs::File::create(mount.join("ballast")).unwrap();
+    while ballast.write_all(&[1; 4096]).is_ok() {}
+    let (stop, stopped) = std::sync::mpsc::channel::<()>();
+    let pod = std::thread::spawn(move || {
+        while stopped.try_recv().is_err() {
+            if ballast.write_all(&[1; 4096]).is_err() {
+                std::thread::sleep(Duration::from_millis(1));
+            }
+        }
+    });
+
+    // More than the one segment that the log has. These bypass the quota, as the entries of a leader with room do.
+    let snapshot = tokio::spawn({
+        let store = master.store.clone();
+        async move { store.take_snapshot().await }
+    });
+    for n in 0..7 {
+        master.store.propose(Txn { ops: vec![put(n)], ..Txn::default() }).await.unwrap();
+    }
+    master.write(Op::Delete { key: key(0) }).await.unwrap();
+
+    stop.send(()).unwrap();
+    pod.join().unwrap();
+    std::fs::remove_file(mount.join("ballast")).unwrap();
+    snapshot.await.unwrap().unwrap();
+    master.stop().await;
+
+    let master = Master::start(&mount).await;
+    let view = master.store.read().await.unwrap();
+    assert!((0..7).all(|n| view.get(&key(n)).is_some() == (n > 0)));
+    master.stop().await;
+}

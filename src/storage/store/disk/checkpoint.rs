@@ -43,6 +43,12 @@ impl Checkpointer {
         self.directory.next_snapshot_number()
     }
 
+    pub(super) fn empty_snapshot(&self) -> LocalSnapshot {
+        let meta = SnapshotMeta { last_log_id: None, last_membership: Default::default() };
+
+        LocalSnapshot { meta, directory: self.directory.new_snapshot() }
+    }
+
     /// Creates a durable checkpoint that includes at least all earlier writes.
     pub(super) fn create_snapshot(&self) -> io::Result<LocalSnapshot> {
         let directory = self.directory.new_snapshot();

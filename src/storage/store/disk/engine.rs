@@ -2,7 +2,8 @@
 
 use std::io;
 
-/// Operations that can run on any thread, concurrently with writes. They fail once the database is closed.
+/// Operations that can run on any thread, concurrently with writes. They fail once the database is closed. One
+/// that fails with [`io::ErrorKind::StorageFull`] may be repeated.
 pub(crate) struct Maintenance {
     /// Copies the database into a new directory below the same root. The copy has at least all earlier writes, and no
     /// partial batch.
@@ -36,7 +37,7 @@ pub(crate) trait Engine: Send {
     /// Visits in order every key with `prefix`, starting at `from`, which must have that prefix.
     fn scan(&self, prefix: &[u8], from: &[u8], visit: ScanVisitor<'_>) -> io::Result<()>;
 
-    /// Writes what `fill` puts into a batch.
+    /// Writes what `fill` puts into a batch. After [`io::ErrorKind::StorageFull`], none of it is written.
     fn write(&mut self, fill: &mut dyn FnMut(&mut dyn Batch) -> io::Result<()>) -> io::Result<()>;
 
     /// Everything written so far is on disk when this returns.

@@ -2,6 +2,8 @@
 //!
 //! It is written for each snapshot, which is a checkpoint of this database, and has no write-ahead log. Data and
 //! applied index go into one batch, so a crash leaves an earlier consistent state, from which the Raft log is replayed.
+//!
+//! A full disk therefore need not stop the member. Changes wait in memory and snapshots are postponed, while the log has room.
 
 mod checkpoint;
 mod db;

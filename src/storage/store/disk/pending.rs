@@ -83,7 +83,7 @@ impl Pending {
         self.bytes >= MAX_PENDING_BYTES
     }
 
-    pub(super) fn fill_batch(&mut self, batch: &mut dyn Batch) -> io::Result<()> {
+    pub(super) fn fill_batch(&self, batch: &mut dyn Batch) -> io::Result<()> {
         batch.reserve(self.bytes + self.changes.len() * RECORD_OVERHEAD);
 
         let mut encoded = Vec::new();
@@ -109,7 +109,7 @@ impl Pending {
         if self.sessions_ended {
             batch.delete_range(&[record::SESSION], &[record::SESSION + 1]);
         }
-        for (member, session) in self.sessions.take_dirty() {
+        for (member, session) in self.sessions.dirty() {
             batch.put(&record::session_key(member), &encode(session)?);
         }
 
@@ -126,6 +126,7 @@ impl Pending {
         self.bytes = 0;
         self.dropped = Vec::new();
         self.floors.clear();
+        self.sessions.mark_written();
         self.sessions_ended = false;
         self.progress = None;
     }

@@ -7,6 +7,7 @@ use rocksdb::{
     BlockBasedOptions, BottommostLevelCompaction, CompactOptions, DB, DBCompressionType, Options, ReadOptions,
     WriteBatch, WriteOptions,
 };
+use rustix::fs::{FallocateFlags, Mode, OFlags};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -128,8 +129,11 @@ impl Engine for Database {
         // in memory until then, beside the next batch and memtable. An empty write starts that flush now.
         options.set_no_slowdown(true);
         match self.db.write_opt(WriteBatch::default(), &options) {
-            // `Incomplete` means that the write would have had to wait for an earlier flush.
-            Err(error) if error.kind() != rocksdb::ErrorKind::Incomplete => Err(to_io_error(error)),
+            // `Incomplete` means that the write would have had to wait for an earlier flush. A flush that has found the
+            // disk full is repeated by RocksDB, and the batch is in a memtable either way.
+            Err(error) if error.kind() != rocksdb::ErrorKind::Incomplete && !is_disk_full(&error) => {
+                Err(to_io_error(error))
+            }
             _ => Ok(()),
         }
     }
@@ -146,6 +150,8 @@ impl Engine for Database {
         let copied = open.clone();
         let copy = move |name: &str| {
             let db = copied()?;
+            check_flush_fits(&db, &root)?;
+
             let copied = Checkpoint::new(&*db).and_then(|checkpoint| checkpoint.create_checkpoint(root.join(name)));
             copied.map_err(to_io_error)
         };
@@ -164,6 +170,20 @@ impl Engine for Database {
         };
 
         Maintenance { checkpoint: Box::new(copy), compact: Box::new(compact), defragment: Box::new(defragment) }
+    }
+}
+
+/// After a flush has failed for lack of space, RocksDB accepts nothing until a whole [`MEMTABLE_BYTES`] is free. So this
+/// tries an allocation first; the free counts include space that ext4 gives to nobody.
+fn check_flush_fits(db: &DB, root: &Path) -> io::Result<()> {
+    let bytes = db.property_int_value("rocksdb.cur-size-all-mem-tables").map_err(to_io_error)?.unwrap_or(0);
+
+    let probe = rustix::fs::open(root, OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC, Mode::empty())
+        .and_then(|file| rustix::fs::fallocate(file, FallocateFlags::empty(), 0, bytes));
+    match probe {
+        Err(error @ rustix::io::Errno::NOSPC) => Err(error.into()),
+        // Not every file system supports the probe.
+        _ => Ok(()),
     }
 }
 
@@ -238,8 +258,14 @@ fn to_io_error(error: rocksdb::Error) -> io::Error {
         rocksdb::ErrorKind::Corruption => {
             io::Error::new(io::ErrorKind::InvalidData, format!("the state is damaged: {error}. {REPAIR_HINT}"))
         }
+        _ if is_disk_full(&error) => io::Error::new(io::ErrorKind::StorageFull, format!("state: {error}")),
         _ => io::Error::other(format!("state: {error}")),
     }
+}
+
+/// The binding does not expose RocksDB's subcodes.
+fn is_disk_full(error: &rocksdb::Error) -> bool {
+    error.kind() == rocksdb::ErrorKind::IOError && error.as_ref().contains("No space left on device")
 }
 
 #[cfg(test)]

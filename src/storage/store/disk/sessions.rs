@@ -28,9 +28,12 @@ impl Sessions {
         }
     }
 
-    /// Returns the records to write and marks them clean.
-    pub(crate) fn take_dirty(&mut self) -> impl Iterator<Item = (u64, &SessionRecord)> {
-        let dirty = std::mem::take(&mut self.dirty);
-        dirty.into_iter().filter_map(|member| self.records.get(&member).map(|record| (member, record)))
+    /// The records to write.
+    pub(crate) fn dirty(&self) -> impl Iterator<Item = (u64, &SessionRecord)> {
+        self.dirty.iter().filter_map(|member| self.records.get(member).map(|record| (*member, record)))
+    }
+
+    pub(crate) fn mark_written(&mut self) {
+        self.dirty.clear();
     }
 }

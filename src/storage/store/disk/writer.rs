@@ -9,7 +9,7 @@ use crate::disk::record::{AppliedEntry, Progress};
 use crate::disk::snapshots::LocalSnapshot;
 use crate::disk::{DataDir, SnapshotDir};
 use crate::rt::{self, Runner, Worker};
-use std::io;
+use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
@@ -25,8 +25,8 @@ const BATCH_DELAY: Duration = Duration::from_millis(20);
 
 enum Command {
     Applied(Batch),
-    /// Acknowledged once everything before it is written.
-    Barrier(oneshot::Sender<()>),
+    /// Acknowledged once everything before it is written, or the disk is found full.
+    Barrier(oneshot::Sender<io::Result<()>>),
     Install {
         snapshot: SnapshotDir,
         done: oneshot::Sender<io::Result<(Loaded, LocalSnapshot)>>,
@@ -88,7 +88,14 @@ pub(crate) fn start(
     let (commands, queue) = mpsc::channel(QUEUE_CAPACITY);
     let checkpointer = Arc::new(Checkpointer::new(directory.clone(), db.maintenance()));
     let pending = Pending::new(&loaded.state, directory.encryptor());
-    let writer = Writer { directory, db: Some(db), pending, checkpointer: checkpointer.clone(), alarm: alarm.clone() };
+    let writer = Writer {
+        directory,
+        db: Some(db),
+        pending,
+        checkpointer: checkpointer.clone(),
+        alarm: alarm.clone(),
+        is_disk_full: false,
+    };
     let thread = runner.spawn_thread("raft-state", writer.run(queue))?;
 
     let disk = Disk {
@@ -115,20 +122,26 @@ impl Disk {
             .map_err(|_| self.stopped_error())
     }
 
-    /// Takes a durable snapshot that includes at least everything queued before.
+    /// Takes a durable snapshot that includes at least everything queued before. On a full disk it fails, and may be
+    /// repeated.
     pub(crate) async fn snapshot(&self) -> io::Result<LocalSnapshot> {
         self.wait_written().await?;
         // Run off the writer thread, so that a slow checkpoint does not block batches.
         let checkpointer = self.checkpointer.clone();
         let result = rt::blocking(move || checkpointer.create_snapshot()).await?;
-        result.inspect_err(|error| self.alarm.raise("failed to write the state for a snapshot", error))
+        result.inspect_err(|error| raise_unless_full(&self.alarm, "failed to write the state for a snapshot", error))
+    }
+
+    /// A snapshot that covers no entry and has no files.
+    pub(crate) fn empty_snapshot(&self) -> LocalSnapshot {
+        self.checkpointer.empty_snapshot()
     }
 
     /// Waits until everything queued before is in the database.
     pub(crate) async fn wait_written(&self) -> io::Result<()> {
         let (done, written) = oneshot::channel();
         self.commands.send(Command::Barrier(done)).await.map_err(|_| self.stopped_error())?;
-        written.await.map_err(|_| self.stopped_error())
+        written.await.map_err(|_| self.stopped_error())?
     }
 
     /// Replaces the state with a snapshot.
@@ -174,6 +187,14 @@ struct Writer {
     pending: Pending,
     checkpointer: Arc<Checkpointer>,
     alarm: Alarm,
+    /// The last write found no room. Only a barrier tries again, because each attempt encodes all pending changes.
+    is_disk_full: bool,
+}
+
+fn raise_unless_full(alarm: &Alarm, operation: &str, error: &io::Error) {
+    if error.kind() != ErrorKind::StorageFull {
+        alarm.raise(operation, error);
+    }
 }
 
 impl Writer {
@@ -185,15 +206,17 @@ impl Writer {
                     Command::Applied(batch) => {
                         self.pending.add(&batch.entries, batch.progress);
                         // The thread exits after a failed write; senders notice at their next command.
-                        if self.pending.is_full() && !self.write().await {
+                        let is_due = self.pending.is_full() && !self.is_disk_full;
+                        if is_due && self.write().await.is_err_and(|error| error.kind() != ErrorKind::StorageFull) {
                             return;
                         }
                     }
                     Command::Barrier(done) => {
-                        if !self.write().await {
+                        let written = self.write().await;
+                        if written.is_err() && !self.is_disk_full {
                             return;
                         }
-                        let _ = done.send(());
+                        let _ = done.send(written);
                     }
                     // Pending changes belong to the state being replaced. If that state survives, the log still has
                     // them.
@@ -207,8 +230,8 @@ impl Writer {
                     }
                     Command::Reencrypt { from, done } => {
                         // Write first, so that the database has everything that was applied.
-                        if !self.write().await {
-                            return;
+                        if let Err(error) = self.write().await {
+                            return self.alarm.raise("failed to re-encrypt the state", &error);
                         }
 
                         let result = match &mut self.db {
@@ -228,22 +251,24 @@ impl Writer {
             rt::thread_sleep(BATCH_DELAY).await;
         }
 
-        if self.write().await {
+        if self.write().await.is_ok() {
             self.close();
         }
     }
 
-    /// Writes the pending changes and returns whether that succeeded.
-    async fn write(&mut self) -> bool {
+    /// Writes the pending changes. On a full disk they stay pending; any other failure raises the alarm.
+    async fn write(&mut self) -> io::Result<()> {
         if !self.pending.is_dirty() {
-            return true;
+            return Ok(());
         }
         let written = match &mut self.db {
             Some(db) => db.write(&mut self.pending),
             None => Err(io::Error::other("the state database is closed after a failed snapshot installation")),
         };
         rt::step().await;
-        written.inspect_err(|error| self.alarm.raise("failed to write the state", error)).is_ok()
+
+        self.is_disk_full = written.as_ref().is_err_and(|error| error.kind() == ErrorKind::StorageFull);
+        written.inspect_err(|error| raise_unless_full(&self.alarm, "failed to write the state", error))
     }
 
     fn close(&mut self) {

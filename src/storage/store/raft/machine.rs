@@ -114,8 +114,7 @@ impl StateMachine {
 
     /// Makes the state as it was loaded the current snapshot. Nothing is pending yet, so this only links files.
     pub(crate) async fn snapshot_loaded_state(&mut self) -> io::Result<()> {
-        let mut builder = self.get_snapshot_builder().await;
-        builder.build_snapshot().await.map(drop)
+        self.get_snapshot_builder().await.build().await.map(drop)
     }
 
     pub(crate) fn state(&self) -> &State {
@@ -276,7 +275,21 @@ pub(crate) struct SnapshotBuilder {
 impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     type SnapshotData = SnapshotDir;
 
+    /// Raft stops at an error, but ignores a snapshot that is older than its own. The log has all that a postponed one lacks.
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
+        match self.build().await {
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => {
+                tracing::debug!(%error, "postponing a snapshot until the disk has room");
+                let empty = self.disk.empty_snapshot();
+                Ok(Snapshot { meta: empty.meta, snapshot: empty.directory })
+            }
+            built => built,
+        }
+    }
+}
+
+impl SnapshotBuilder {
+    async fn build(&self) -> io::Result<Snapshot> {
         let started = Instant::now();
         let current = self.disk.snapshot().await?;
         self.metrics.snapshot.observe_duration(started.elapsed());

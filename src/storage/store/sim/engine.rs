@@ -104,9 +104,9 @@ fn set_current(files: &dyn Files, number: u64) -> io::Result<()> {
 impl Database {
     fn flush(&mut self) -> io::Result<()> {
         let old = self.number;
+        write_checksummed(&*self.files, &table_name(old + 1), &encode(&self.map)?)?;
+        set_current(&*self.files, old + 1)?;
         self.number += 1;
-        write_checksummed(&*self.files, &table_name(self.number), &encode(&self.map)?)?;
-        set_current(&*self.files, self.number)?;
         if old > 0 { self.files.remove(&table_name(old)) } else { Ok(()) }
     }
 
@@ -144,7 +144,13 @@ impl Engine for SimEngine {
                 Change::DeleteRange(from, to) => database.map.retain(|key, _| *key < from || *key >= to),
             }
         }
-        if self.context.next_random() % 1_000_000 < FLUSH_PPM { database.flush() } else { Ok(()) }
+
+        let flushed = if self.context.next_random() % 1_000_000 < FLUSH_PPM { database.flush() } else { Ok(()) };
+        match flushed {
+            // The batch is written, and a later flush includes it.
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => Ok(()),
+            flushed => flushed,
+        }
     }
 
     fn flush(&mut self) -> io::Result<()> {

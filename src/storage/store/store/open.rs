@@ -6,6 +6,7 @@ use crate::disk::{self, DataDir, Disk, EngineFactory, OpenState, StartedDisk};
 use crate::encryption::Encryptor;
 use crate::files::{REPAIR_HINT, Tree};
 use crate::log::{LogOptions, LogStorage, OpenLog};
+use crate::log_reserve::FilesWithReserve;
 use crate::rt::{self, Runner, Worker};
 use raftsman_state::level;
 use raftsman_state::store::StoreError;
@@ -50,6 +51,7 @@ impl OpenedStorage {
         let directory = Arc::new(directory);
 
         let files = tree.directory("log").map_err(StoreError::storage)?;
+        let files = Arc::new(FilesWithReserve::new(files, &config.data_dir));
         let options = LogOptions::new(runner.clone(), segment_bytes, encryptor.clone());
         let open_log = || OpenLog::open(files, &config.cluster_id, config.member, options);
 

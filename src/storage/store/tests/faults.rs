@@ -136,10 +136,33 @@ async fn full_disk_stops_member_on_log_write() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn full_disk_stops_member_on_state_write() {
-    let test = "full_disk_stops_member_on_state_write";
+async fn full_disk_postpones_snapshots_while_the_log_has_room() {
+    let test = "full_disk_postpones_snapshots_while_the_log_has_room";
+    let Some(directory) = run_with_mount(test, "mount -t tmpfs -o size=120m none \"$MOUNT\"") else { return };
+    let store = open(&directory, 64).await;
+    let names: Vec<String> = (0..400).map(|n| format!("n{n}")).collect();
+    assert!(committed(&store.propose(create("first", "x")).await.unwrap()));
+
+    let ballast = fill_disk(&directory);
+    for name in &names {
+        assert!(committed(&store.propose(create(name, &"x".repeat(8 << 10))).await.unwrap()));
+    }
+
+    std::fs::remove_file(ballast).unwrap();
+    store.take_snapshot().await.unwrap();
+    store.shutdown().await;
+    drop(store);
+
+    let store = open(&directory, 64).await;
+    assert_has_all(&store, &names).await;
+    store.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn full_disk_without_snapshots_stops_member_once_the_log_is_full() {
+    let test = "full_disk_without_snapshots_stops_member_once_the_log_is_full";
     if let Some(directory) = run_with_mount(test, "mount -t tmpfs -o size=120m none \"$MOUNT\"") {
-        check_full_disk(&directory, 64, 8 << 10).await;
+        check_full_disk(&directory, 64, 32 << 10).await;
     }
 }
 

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Each of the last three identifies a store.
-const STORE_ENTRIES: [&str; 11] = [
+const STORE_ENTRIES: [&str; 12] = [
     "yielded",
     "log",
     "state",
@@ -20,6 +20,7 @@ const STORE_ENTRIES: [&str; 11] = [
     "incoming",
     "reserve",
     "reserve-inodes",
+    "reserve-log",
     "restoring",
     "sealing",
     "lineage",
