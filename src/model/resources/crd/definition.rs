@@ -100,6 +100,7 @@ fn build_kind(crd: &Value, version: &Value, storage: Option<Arc<CustomKind>>, cr
         selectable_names: selectable.iter().map(|(name, _)| *name).collect(),
         selectable,
         scale_paths,
+        defined_versions: crd.list("spec.versions").iter().map(|version| version.text("name").to_owned()).collect(),
         conversion_webhook: (crd.text("spec.conversion.strategy") == "Webhook")
             .then(|| crd.at("spec.conversion.webhook").clone()),
         deprecation_warning: version.flag("deprecated").then(|| deprecation_warning(crd, version)),

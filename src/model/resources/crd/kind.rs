@@ -36,6 +36,8 @@ pub struct CustomKind {
     pub(super) scale_paths: ScalePaths,
     /// The storage version, unless it is this one.
     pub(super) storage: Option<Arc<CustomKind>>,
+    /// See [`Strategy::defined_versions`].
+    pub(super) defined_versions: Vec<String>,
     /// See [`Strategy::conversion_webhook`].
     pub(super) conversion_webhook: Option<Value>,
     /// See [`Strategy::deprecation_warning`].
@@ -199,6 +201,10 @@ impl Strategy for CustomKind {
 
     fn list_kind(&self) -> String {
         self.list_kind.clone()
+    }
+
+    fn defined_versions(&self) -> Option<&[String]> {
+        Some(&self.defined_versions)
     }
 
     fn conversion_webhook(&self) -> Option<&Value> {

@@ -167,6 +167,11 @@ pub trait Strategy: Send + Sync + 'static {
     /// The warning for every request to this version, if it is deprecated.
     fn deprecation_warning(&self) -> Option<&str>;
 
+    /// The names of a CRD's versions, served or not. `None` for a built-in kind.
+    fn defined_versions(&self) -> Option<&[String]> {
+        None
+    }
+
     /// A CRD's `spec.conversion.webhook`, if converting between versions takes more than changing `apiVersion`.
     fn conversion_webhook(&self) -> Option<&Value> {
         None

@@ -111,6 +111,7 @@ pub fn apply_with<V: Versions>(
         merged = converter.prune(merged, last, &owners)?;
     }
 
+    converter.drop_removed_versions(&mut entries);
     let changes = converter.changes(&entries, live, &merged, compare(scope, live, &merged))?;
     let conflicts = if options.force { Vec::new() } else { conflicts(kind, live, &entries, &changes, options) };
     if !conflicts.is_empty() {

@@ -11,8 +11,9 @@ fn kind_with_spec(spec: &Value) -> Arc<dyn Strategy> {
         "name": "v1", "served": true, "storage": true, "subresources": { "status": {} },
         "schema": { "openAPIV3Schema": { "type": "object", "properties": { "spec": spec } } },
     });
+    let unserved = json!({ "name": "v1beta1", "served": false, "storage": false });
     let crd = json!({
-        "spec": { "group": "example.com", "scope": "Cluster", "versions": [version] },
+        "spec": { "group": "example.com", "scope": "Cluster", "versions": [version, unserved] },
         "status": {
             "acceptedNames": { "plural": "widgets", "singular": "widget", "kind": "Widget" },
             "conditions": [{ "type": "Established", "status": "True" }],
@@ -156,5 +157,21 @@ fn undeclared_fields_may_be_applied_where_upstream_has_no_closed_type() {
 
     for (schema, errors) in [(json!({ "type": "object" }), 0), (preserving, 0), (parent, 1)] {
         assert_eq!(validate_config(&*kind_with_spec(&schema), &config).len(), errors, "{schema}");
+    }
+}
+
+#[test]
+fn a_manager_lasts_for_as_long_as_the_definition_has_its_version() {
+    let kind = untyped_kind();
+
+    for (version, is_kept) in [("example.com/v1beta1", true), ("example.com/v1alpha1", false)] {
+        let mut live = apply_spec(&*kind, None, &json!({ "size": 1 }), "old").unwrap();
+        live["metadata"]["managedFields"][0]["apiVersion"] = version.into();
+        assert_eq!(apply_spec(&*kind, Some(&live), &json!({ "size": 2 }), "new").is_err(), is_kept, "{version}");
+
+        let mut updated = live.clone();
+        updated["spec"]["color"] = "red".into();
+        super::update(&*kind, &mut updated, Some(&live), "new", "", "2026-01-01T00:00:01Z");
+        assert_eq!(updated["metadata"]["managedFields"].to_string().contains(version), is_kept, "{version}");
     }
 }

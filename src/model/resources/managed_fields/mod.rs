@@ -93,6 +93,7 @@ pub fn update_with<V: Versions>(
     }
 
     let converter = Converter { versions, requested: kind, subresource };
+    converter.drop_removed_versions(&mut entries);
     let changes = converter.changes(&entries, old.unwrap_or(&Value::Null), object, change)?;
 
     let mut own_entry = None;

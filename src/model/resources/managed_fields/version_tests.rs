@@ -132,3 +132,14 @@ fn an_update_takes_a_field_from_its_manager_in_another_version() {
 
     assert!(!applier.has("fieldsV1.f:spec.f:metrics") && applier.has("fieldsV1.f:spec.f:maxReplicas"), "{applier}");
 }
+
+#[test]
+fn a_manager_of_a_removed_version_is_dropped_without_a_conflict() {
+    let mut stored = apply_target(None, "a", "v2", Some(50)).unwrap();
+    stored["metadata"]["managedFields"][0]["apiVersion"] = "autoscaling/v2beta2".into();
+
+    let stored = apply_target(Some(&stored), "b", "v2", Some(60)).unwrap();
+
+    assert_eq!(target(&stored), 60);
+    assert_eq!(stored.list("metadata.managedFields").len(), 1);
+}

@@ -99,6 +99,17 @@ impl<'a, V: Versions> Converter<'a, V> {
         (stored_resource(other) == stored_resource(self.requested)).then_some(other)
     }
 
+    /// Drops the entries of versions that no longer exist, as upstream does. No manager could ever update them, so their
+    /// conflicts would last.
+    pub fn drop_removed_versions(&self, entries: &mut Vec<Entry>) {
+        entries.retain(|entry| match self.requested.defined_versions() {
+            Some(versions) => {
+                entry.api_version.split_once('/').is_some_and(|(_, name)| versions.iter().any(|it| it == name))
+            }
+            None => !paths_may_differ(self.requested, entry) || self.other_version(entry).is_some(),
+        });
+    }
+
     fn scope(&self, kind: &'a dyn Strategy) -> Scope<'a> {
         Scope::new(kind, self.subresource)
     }
