@@ -1,9 +1,10 @@
 //! The command line, and the sequence of a run.
 
+use crate::addons;
 use crate::authority::Authority;
 use crate::destroy::Destruction;
 use crate::execute::Executor;
-use crate::input::{GATEWAY_FILE, Input, StateDir};
+use crate::input::{Input, StateDir};
 use crate::plan::{Plan, Step, UpgradeCheck};
 use crate::problem::ensure_none;
 use crate::progress::{Progress, warn};
@@ -104,7 +105,9 @@ async fn deploy(options: &DeployOptions, session: &mut Session<'_>) -> anyhow::R
             outln!("Dry run: nothing was changed.");
             return ensure_none(session.skipped.clone());
         }
-        for question in open_questions(options, &plan) {
+
+        let removed_addons = addons::removals(session, &plan).await.context(outcome)?;
+        for question in open_questions(options, &plan, removed_addons) {
             question.ask().context(outcome)?;
         }
 
@@ -195,9 +198,9 @@ fn show(plan: &Plan) {
 }
 
 /// What the plan removes and no flag has confirmed. Scripts pass `--yes` routinely, so it resets no host of the file.
-fn open_questions(options: &DeployOptions, plan: &Plan) -> Vec<Question> {
+fn open_questions(options: &DeployOptions, plan: &Plan, removed_addons: Vec<String>) -> Vec<Question> {
     let mut questions = Vec::new();
-    let mut removed = pruned_addons(plan);
+    let mut removed = removed_addons;
 
     match &plan.reinstalled_host {
         Some(host) if options.change_roles.as_ref() == Some(host) => {}
@@ -227,33 +230,20 @@ fn removed_hosts(plan: &Plan) -> impl Iterator<Item = String> {
     })
 }
 
-/// The add-ons that the masters have and the file lacks. The leader deletes their objects once their files are gone.
-fn pruned_addons(plan: &Plan) -> Vec<String> {
-    let changes = plan.steps.iter().flat_map(|step| match step {
-        // A new cluster has applied nothing yet.
-        Step::CopyManifests(changes) if plan.new_cluster.is_none() => changes.as_slice(),
-        _ => &[],
-    });
-    let deleted: BTreeSet<&str> = changes.flat_map(|change| &change.delete).map(String::as_str).collect();
-
-    let describe = |path: &str| match path {
-        GATEWAY_FILE => "the gateway".to_owned(),
-        _ => format!("the objects of the add-on {path}"),
-    };
-    deleted.into_iter().map(describe).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plan::ManifestChange;
     use clap::FromArgMatches as _;
 
-    fn questions(flag: &str, plan: &Plan) -> Vec<Question> {
+    fn questions(flag: &str, plan: &Plan, addons: &[&str]) -> Vec<Question> {
         let command = DeployOptions::augment_args(clap::Command::new("deploy"));
         let matches = command.try_get_matches_from(["deploy", "-f", "cluster.yaml", flag]).unwrap();
 
-        open_questions(&DeployOptions::from_arg_matches(&matches).unwrap(), plan)
+        open_questions(
+            &DeployOptions::from_arg_matches(&matches).unwrap(),
+            plan,
+            addons.iter().map(|it| (*it).to_owned()).collect(),
+        )
     }
 
     #[test]
@@ -261,24 +251,20 @@ mod tests {
         let plan = Plan { reinstalled_host: Some("m2".to_owned()), ..Plan::default() };
 
         for (flag, asks) in [("--yes", true), ("--change-roles=m1", true), ("--change-roles=m2", false)] {
-            assert_eq!(!questions(flag, &plan).is_empty(), asks, "{flag}");
+            assert_eq!(!questions(flag, &plan, &[]).is_empty(), asks, "{flag}");
         }
     }
 
     #[test]
     fn addons_that_the_file_lacks_are_removed_only_on_confirmation() {
-        let change = |master: &str| ManifestChange {
-            master: master.to_owned(),
-            write: vec!["new.yaml".to_owned()],
-            delete: vec!["db.yaml".to_owned(), GATEWAY_FILE.to_owned()],
-        };
-        let mut plan = Plan { steps: vec![Step::CopyManifests(vec![change("m1"), change("m2")])], ..Plan::default() };
+        let mut plan = Plan::default();
+        let addons = ["the objects of the add-on db.yaml", "the gateway"];
         let expected = [Question::new("the plan removes the objects of the add-on db.yaml, the gateway")];
 
-        assert_eq!(questions("--overwrite", &plan), expected);
-        assert_eq!(questions("--yes", &plan), []);
+        assert_eq!(questions("--overwrite", &plan, &addons), expected);
+        assert_eq!(questions("--yes", &plan, &addons), []);
 
         plan.reinstalled_host = Some("m2".to_owned());
-        assert_eq!(questions("--change-roles=m2", &plan), expected);
+        assert_eq!(questions("--change-roles=m2", &plan, &addons), expected);
     }
 }

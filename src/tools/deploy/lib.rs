@@ -3,6 +3,7 @@
 //! Each run observes the hosts and the cluster (`observe`), decides without I/O (`plan`), and carries the steps out
 //! (`execute`) through `remote`. No progress is recorded, so an interrupted run resumes by running again.
 
+mod addons;
 mod authority;
 mod command;
 mod destroy;
