@@ -2,14 +2,15 @@
 //!
 //! Pods outlive their agent, so its silence alone is no reason to give them up. The leader probes the machine of each silent
 //! node, and takes it for lost only after a whole grace period without any response. A machine that loses power or its
-//! network never responds, so the probes do not delay its failover.
+//! network never responds, so the probes do not delay its failover. One behind NAT cannot be probed, and is never taken for lost.
 
-use crate::{Heartbeats, fencing};
+use crate::{Heartbeats, NodeSummary, fencing};
 use k8s_openapi::api::core::v1::Node;
 use raftsman_api::fencing::Rules;
 use raftsman_api::heartbeat;
 use raftsman_reconciler::Now;
-use raftsman_state::View;
+use raftsman_reconciler::objects::NODES;
+use raftsman_state::{Key, View};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,6 +34,9 @@ impl Machines {
     pub fn lost_in(&self, view: &View, node: &str, now: &Now) -> Option<Duration> {
         if fencing::rules(view) == Rules::Level4 {
             return None;
+        }
+        if is_behind_nat(view, node) {
+            return Some(self.grace_period());
         }
 
         let silent_since = self.last_response(node).unwrap_or_default().max(self.heartbeats.receiving_since(now.mono));
@@ -62,4 +66,9 @@ impl Machines {
     pub fn freeze_delay(&self, node: &Node) -> Duration {
         fencing::declared_policy(node, Duration::ZERO).deadline.saturating_sub(self.grace_period())
     }
+}
+
+/// Whether the leader does not probe this node.
+pub(crate) fn is_behind_nat(view: &View, node: &str) -> bool {
+    view.get(&Key::new(&NODES, "", node)).is_some_and(|node| NodeSummary::of(node).private_network.is_some())
 }

@@ -5,13 +5,15 @@
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Node;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Node annotation, written by the node: [`Orphans`] as JSON. Absent when there are none.
 pub const REPORT_ANNOTATION: &str = "raftsman.io/orphans";
 /// Node annotation, written by an administrator or a controller: comma-separated UIDs of orphaned pods to terminate.
 /// UIDs are never reused, so a stale entry is harmless.
 pub const REMOVE_PODS_ANNOTATION: &str = "raftsman.io/remove-orphaned-pods";
+/// Node annotation, written by the node and read by all others: [`HeldVolumes`] as JSON.
+pub const HOLDS_ANNOTATION: &str = "raftsman.io/held-volumes";
 /// Upper bound on listed directories: every node receives every Node object.
 pub const MAX_DIRECTORIES: usize = 200;
 
@@ -94,6 +96,31 @@ impl Orphans {
     pub fn removal_order(&self, ordered: &BTreeSet<&str>, selected: impl Fn(&OrphanedPod) -> bool) -> String {
         let pods = self.pods.iter().filter(|pod| ordered.contains(pod.uid.as_str()) || selected(pod));
         pods.map(|pod| pod.uid.as_str()).collect::<Vec<_>>().join(",")
+    }
+}
+
+/// The `ReadWriteOnce` volumes on which a node's orphaned pods may still write.
+///
+/// A restore brings back each Node with the report of the backup's time. Its epoch shows that this report is outdated.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct HeldVolumes {
+    /// The cluster epoch of the sync by which the node found its orphans.
+    pub epoch: u64,
+    /// The UID of an orphan, by the digest of the storage that it uses.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub volumes: BTreeMap<String, String>,
+}
+
+impl HeldVolumes {
+    /// `None` if the node makes no such report, as with release 0.2.0. A malformed one counts as outdated.
+    pub fn from_node(node: &Node) -> Option<Self> {
+        annotation(node, HOLDS_ANNOTATION).map(|text| serde_json::from_str(text).unwrap_or_default())
+    }
+
+    /// The value of [`HOLDS_ANNOTATION`].
+    pub fn annotation(&self) -> String {
+        serde_json::to_string(self).unwrap_or_default()
     }
 }
 

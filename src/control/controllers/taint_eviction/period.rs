@@ -6,6 +6,7 @@
 use super::lookup::PodContext;
 use super::{LOST_NODE_TAINTS, NO_EXECUTE, is_lost_node_taint};
 use crate::fencing;
+use crate::machines::is_behind_nat;
 use crate::node_lifecycle::is_shutting_down;
 use k8s_openapi::api::core::v1::{Pod, Taint, Toleration};
 use raftsman_api::fencing::{Failover, Rules, WaitReason, has_grant};
@@ -68,21 +69,29 @@ pub(super) fn for_toleration(
         (is_silent && has_grant(context.pod)).then(|| machines.freeze_delay(context.node).saturating_sub(elapsed));
     let runs_for = lost_in.map(|lost_in| lost_in.min(freeze_in.unwrap_or(lost_in))).filter(|left| !left.is_zero());
 
-    let mut period = match Choice::of(context, taint, toleration) {
+    let choice = Choice::of(context, taint, toleration);
+    let mut period = match choice {
         Choice::Default => by_rule(context, runs_for.is_some()),
         Choice::Setting => by_setting(context, stated),
         Choice::Own => Period { length: stated, outcome: None, recheck_in: None },
     };
 
-    if let Some(runs_for) = runs_for {
-        let extension = if is_silent { machines.extra_grace_period() } else { Duration::ZERO };
-        period.length = period.length.saturating_add(extension);
-        period.recheck_in = Some(runs_for);
+    // Kubernetes taints a silent node later, and its 300 s begin only then.
+    let is_kept_by_rule =
+        matches!(choice, Choice::Default) && period.outcome.is_some() && fencing::rules(context.view) == Rules::Current;
+    if is_silent && (runs_for.is_some() || is_kept_by_rule) {
+        period.length = period.length.saturating_add(machines.extra_grace_period());
+    }
 
-        // While a new leader is still probing, the pod keeps the reason that it shows.
-        if !machines.responds(node_name, context.now) {
-            period.outcome.take_if(|outcome| matches!(outcome, Outcome::Waits(WaitReason::MachineRunning)));
-        }
+    if runs_for.is_some() {
+        period.recheck_in = runs_for;
+    }
+
+    // While a new leader is still probing, the pod keeps the reason that it shows.
+    if matches!(period.outcome, Some(Outcome::Waits(WaitReason::MachineRunning)))
+        && !machines.responds(node_name, context.now)
+    {
+        period.outcome = is_behind_nat(context.view, node_name).then_some(Outcome::Waits(WaitReason::BehindNat));
     }
 
     Some(period)

@@ -152,8 +152,8 @@ mod witnesses;
 
 pub use failover::{
     Failover, FailoverLookup, PROTECTED_CONDITION, REPLACED_CONDITION, RETURNED_REASON, RULES_ANNOTATION, Rules,
-    StorageLookup, WaitReason, chooses_freeze, fences_while_running, is_tied_to_node, release_wait, scratch_volume,
-    storage_wait, unrevocable_volume, workload_wait,
+    StorageLookup, WaitReason, chooses_freeze, fences_while_running, is_tied_to_node, may_be_remote, release_wait,
+    scratch_volume, storage_wait, unrevocable_volume, workload_wait,
 };
 pub use frozen::{FrozenReport, thaw_request_path};
 pub use volumes::{FENCED_VOLUMES_ANNOTATION, VOLUME_FENCING_ANNOTATION, VolumeFencingReport, fences_volumes};

@@ -118,7 +118,7 @@ fn a_pod_with_an_empty_dir_is_replaced_at_once_and_deleted_at_kubernetes_time() 
     assert_eq!(outage.advance(0), ["n1", "n2", "pending"]);
 
     outage.start_pod("n2");
-    assert_eq!(outage.advance(299), ["n1", "n2", "n2"]);
+    assert_eq!(outage.advance(344), ["n1", "n2", "n2"]);
     assert_eq!(outage.cluster.json(&replica_set())["status"]["replicas"], 2);
     assert_eq!(outage.advance(1), ["n2", "n2"]);
 }
@@ -183,6 +183,20 @@ fn a_machine_is_lost_after_a_grace_period_without_a_response() {
 
     outage.responds = false;
     assert_eq!(outage.advance(4), ["n1", "n2"]);
+    assert_eq!(outage.advance(1), ["n2", "pending"]);
+}
+
+#[test]
+fn pods_behind_nat_get_kubernetes_times_for_lack_of_proof() {
+    let mut outage = Outage::new(&json!([]));
+    outage.lose_node();
+    outage.cluster.edit(&Key::new(&raftsman_reconciler::objects::NODES, "", "n1"), |node| {
+        node["metadata"]["annotations"][raftsman_api::nat::NAT_ANNOTATION] = "203.0.113.1".into();
+    });
+    outage.advance(0);
+
+    assert_eq!(outage.advance(344), ["n1", "n2"]);
+    assert_eq!(outage.reason().as_deref(), Some("BehindNAT"));
     assert_eq!(outage.advance(1), ["n2", "pending"]);
 }
 

@@ -21,7 +21,7 @@ mod tests;
 
 pub use reason::WaitReason;
 pub use release::{PROTECTED_CONDITION, StorageLookup, release_wait, unrevocable_volume};
-pub use storage::{fences_while_running, is_tied_to_node, scratch_volume, storage_wait};
+pub use storage::{fences_while_running, is_tied_to_node, may_be_remote, scratch_volume, storage_wait};
 
 use super::{ANNOTATION, FREEZE, KUBERNETES, has_identity};
 use k8s_openapi::api::core::v1::{Pod, PodSpec};

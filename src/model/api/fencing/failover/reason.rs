@@ -38,6 +38,8 @@ pub enum WaitReason {
 
     /// Only the agent is silent or not ready.
     MachineRunning,
+    /// The leader cannot probe the machine, so nothing shows that more than the agent is gone.
+    BehindNat,
 }
 
 impl WaitReason {
@@ -61,6 +63,7 @@ impl WaitReason {
             Self::UnknownConstraint => "UnknownConstraint",
             Self::NoOtherNode => "NoOtherNode",
             Self::MachineRunning => "MachineRunning",
+            Self::BehindNat => "BehindNAT",
         }
     }
 
@@ -74,6 +77,7 @@ impl WaitReason {
                 | Self::NotSafeToEvict
                 | Self::UnknownConstraint
                 | Self::MachineRunning
+                | Self::BehindNat
         )
     }
 }
@@ -115,6 +119,7 @@ impl fmt::Display for WaitReason {
             Self::UnknownConstraint => f.write_str("another scheduler or a scheduling gate decides where it can run"),
             Self::NoOtherNode => f.write_str("no other node accepts it and has room for it"),
             Self::MachineRunning => f.write_str("the node's machine still responds, so the pod may be running"),
+            Self::BehindNat => f.write_str("the node is behind NAT and cannot be probed, so the pod may be running"),
         }
     }
 }

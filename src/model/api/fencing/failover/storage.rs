@@ -108,6 +108,14 @@ fn persistent_volume_wait(name: &str, volume: &PersistentVolume) -> Option<WaitR
     (!follows_pod).then(|| WaitReason::UnknownVolume(name.to_owned()))
 }
 
+/// Whether a pod on another node might reach the volume's data. A host path may be a mount that all hosts share.
+pub fn may_be_remote(volume: &PersistentVolume) -> bool {
+    let csi = volume.spec.as_ref().and_then(|spec| spec.csi.as_ref());
+
+    csi.is_none_or(|csi| csi.driver != LOCAL_PATH)
+        && !matches!(persistent_volume_wait("", volume), Some(WaitReason::LocalVolume(_)))
+}
+
 fn names_one_host(selector: &NodeSelector) -> bool {
     let [term] = selector.node_selector_terms.as_slice() else {
         return false;
