@@ -19,6 +19,7 @@ pub mod paths;
 mod regex_budget;
 pub mod regex_cache;
 mod regex_cost;
+pub mod rejections;
 pub mod route;
 mod rule_error;
 pub mod status;

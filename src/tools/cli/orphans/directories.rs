@@ -92,7 +92,7 @@ pub(super) async fn adopt(options: &AdoptOptions) -> anyhow::Result<()> {
     );
     if let Some(pod) = &directory.used_by {
         eprintln!(
-            "Warning: pod {pod:?} still uses the directory. Start no pod on the claim until `raftsman orphans list` no longer shows it."
+            "Warning: pod {pod:?} still uses the directory. Pods on a ReadWriteOnce claim wait until `raftsman orphans list` no longer shows it."
         );
     }
 

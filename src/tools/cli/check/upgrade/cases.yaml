@@ -390,26 +390,53 @@ cases:
       parents:
       - controllerName: raftsman.io/gateway
         conditions: [{ type: Accepted, reason: UnsupportedValue, message: "spec.rules[0]: unsupported filter ExtensionRef" }]
+  - kind: HTTPRoute
+    metadata: { namespace: a, name: behind-filter }
+    spec: { rules: [{ filters: [{ type: ExtensionRef }], matches: [{ path: { type: RegularExpression, value: "/(?!x)" } }] }] }
+    status:
+      parents:
+      - controllerName: raftsman.io/gateway
+        conditions: [{ type: Accepted, reason: UnsupportedValue, message: "spec.rules[0]: unsupported filter ExtensionRef" }]
+  - { kind: Service, metadata: { namespace: a, name: web }, spec: { ports: [{ name: https, port: 443 }] } }
   - kind: BackendTLSPolicy
     metadata: { namespace: a, name: tls }
-    status: { ancestors: [{ controllerName: raftsman.io/gateway, conditions: [{ type: Accepted, reason: TargetNotFound }] }] }
-  report: ["FINDING  HTTPRoute a/match: all requests", "FINDING  GRPCRoute a/match", "FINDING  BackendTLSPolicy a/tls"]
+    spec: { targetRefs: [{ group: "", kind: Service, name: web, sectionName: htps }] }
+    status: &other-problem { ancestors: [{ controllerName: raftsman.io/gateway, conditions: [{ type: Accepted, reason: Conflicted }] }] }
+  - kind: BackendTLSPolicy
+    metadata: { namespace: a, name: found }
+    spec: { targetRefs: [{ group: "", kind: Service, name: web, sectionName: https }] }
+    status: *other-problem
+  report:
+  - "FINDING  HTTPRoute a/match: all requests"
+  - "FINDING  GRPCRoute a/match"
+  - "FINDING  HTTPRoute a/behind-filter"
+  - "FINDING  BackendTLSPolicy a/tls"
 
-- name: Ingress paths that the gateway rejects
+- name: Ingress paths that the gateway rejects, although their Events have expired
   objects:
-  - &rejected-path
-    kind: Event
-    involvedObject: { kind: Ingress, namespace: a, name: path }
-    reason: PathRegexRejected
-    message: Some paths cannot be used as regular expressions, so they are matched literally and not rewritten.
-  - *rejected-path
-  - kind: Event
-    involvedObject: { kind: Ingress, namespace: a, name: restricted }
-    reason: PathRegexRejected
-    message: Some paths cannot be used as regular expressions, so all requests that start with their literal prefix get 403
-  - { kind: Event, involvedObject: { kind: Ingress, namespace: a, name: rewrite }, reason: AnnotationInvalid, message: "rewrite-target: invalid" }
-  - { kind: Event, involvedObject: { kind: Ingress, namespace: a, name: limit }, reason: AnnotationInvalid, message: "limit-rps: invalid" }
-  report: ["unknown  Ingress a/path", "unknown  Ingress a/rewrite"]
+  - { kind: IngressClass, metadata: { name: raftsman }, spec: { controller: raftsman.io/ingress } }
+  - kind: Ingress
+    metadata: { namespace: a, name: path, annotations: { nginx.ingress.kubernetes.io/use-regex: "true" } }
+    spec: &lookahead
+      ingressClassName: raftsman
+      rules: [{ http: { paths: [{ path: "/(?!x)", pathType: ImplementationSpecific, backend: &web { service: { name: web, port: { number: 80 } } } }] } }]
+  - kind: Ingress
+    metadata: { namespace: a, name: restricted, annotations: { nginx.ingress.kubernetes.io/whitelist-source-range: 10.0.0.0/8 } }
+    spec: *lookahead
+  - kind: Ingress
+    metadata: { namespace: a, name: foreign, annotations: { nginx.ingress.kubernetes.io/use-regex: "true" } }
+    spec: { <<: *lookahead, ingressClassName: traefik }
+  - kind: Ingress
+    metadata: { namespace: a, name: rewrite, annotations: { nginx.ingress.kubernetes.io/rewrite-target: /$host } }
+    spec: &plain { ingressClassName: raftsman, rules: [{ http: { paths: [{ path: /a, pathType: Prefix, backend: *web }] } }] }
+  - { kind: Ingress, metadata: { namespace: a, name: limit, annotations: { nginx.ingress.kubernetes.io/limit-rps: many } }, spec: *plain }
+  report: ["FINDING  Ingress a/path", "FINDING  Ingress a/rewrite"]
+
+- name: nodes that cannot be probed
+  objects:
+  - { kind: Node, metadata: { name: home, annotations: &nat { raftsman.io/behind-nat: 203.0.113.1 } } }
+  - { kind: Node, metadata: { name: vpn, annotations: *nat, labels: { raftsman.io/private-network: "" } } }
+  report: ["unknown  Node home: it is behind NAT"]
 
 - name: workloads that no longer fail over early
   objects:

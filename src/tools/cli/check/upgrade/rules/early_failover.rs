@@ -6,8 +6,9 @@ use super::Rule;
 use crate::check::upgrade::report::{Entry, Problem, describe};
 use crate::check::upgrade::snapshot::{Snapshot, Source};
 use crate::check::upgrade::workload::{PODS, WORKLOADS, has_ended};
-use k8s_openapi::api::core::v1::{PersistentVolume, Pod};
+use k8s_openapi::api::core::v1::{Node, PersistentVolume, Pod};
 use raftsman_api::fencing::{Rules, WaitReason, chooses_freeze, storage_wait, workload_wait};
+use raftsman_api::nat::private_network;
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::At;
 use serde::Deserialize;
@@ -43,7 +44,18 @@ fn judge(snapshot: &Snapshot) -> Vec<Entry> {
         entries.push(Problem::unknown(text, REMEDY).about(workload));
     }
 
+    for node in snapshot.hosts.nodes.iter().filter(|node| is_behind_nat(node)) {
+        let text = "it is behind NAT and cannot be probed, so its pods wait for it as in Kubernetes";
+        entries.push(Problem::unknown(text, "Set `tolerationSeconds` to evict them sooner.").of(node));
+    }
+
     entries
+}
+
+fn is_behind_nat(node: &Value) -> bool {
+    let metadata = Deserialize::deserialize(node.at("metadata")).unwrap_or_default();
+
+    private_network(&Node { metadata, ..Node::default() }).is_some()
 }
 
 fn bound_volumes(snapshot: &Snapshot) -> BoundVolumes {

@@ -17,7 +17,7 @@ const CHANGES: [(&str, &str, &str); 10] = [
     ("clients' scripts", "`raftsman chaos` has no --patience", "Write --probe-timeout."),
     (
         "clients' scripts",
-        "without a terminal, `deploy` refuses to drop an add-on or the gateway, `host remove` and `host replace` to delete local volumes, and `chaos` to run `pod-kill` without targets or host faults through --via",
+        "without a terminal, `deploy` refuses to drop an add-on, one of its objects or the gateway, `host remove` and `host replace` to delete local volumes, and `chaos` to run `pod-kill` without targets or host faults through --via",
         "Pass --yes, or give `pod-kill` targets.",
     ),
     (
