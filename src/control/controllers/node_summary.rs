@@ -11,7 +11,7 @@ use raftsman_api::orphans::Orphans;
 use raftsman_config::CERTIFICATE_EXPIRY_ANNOTATION;
 use raftsman_state::Object;
 use serde::Deserialize;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 /// The prefix of the taints that follow from a node's state.
@@ -45,7 +45,8 @@ pub struct NodeSummary {
     pub can_announce: bool,
     /// The ports that its host uses, if it reports them.
     pub host_ports: Option<String>,
-    pub has_orphaned_pods: bool,
+    /// The namespaces of its orphaned pods.
+    pub orphan_namespaces: BTreeSet<String>,
     pub has_fenced_volumes: bool,
     pub certificate_expiry: Option<Timestamp>,
     pub witness_sets: Vec<WitnessSet>,
@@ -135,7 +136,7 @@ impl NodeSummary {
             private_network: private_network(&node).map(str::to_owned),
             can_announce,
             host_ports,
-            has_orphaned_pods: !Orphans::from_node(&node).pods.is_empty(),
+            orphan_namespaces: Orphans::from_node(&node).pods.into_iter().map(|pod| pod.namespace).collect(),
             has_fenced_volumes: !VolumeFencingReport::of(&node).fenced.is_empty(),
             certificate_expiry,
             witness_sets: witness_sets(&node),

@@ -17,7 +17,7 @@ use std::sync::Arc;
 pub struct OrphanedPodController;
 
 fn has_orphaned_pods(node: &Object) -> bool {
-    NodeSummary::of(node).has_orphaned_pods
+    !NodeSummary::of(node).orphan_namespaces.is_empty()
 }
 
 /// Whether the pod's namespace was deleted after the pod was created. History covers a deletion that finished before

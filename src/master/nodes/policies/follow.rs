@@ -7,13 +7,14 @@ use super::translate::{TranslatedPolicy, translate};
 use super::update::PolicyUpdates;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use raftsman_api::isolation::{Policy, TENANT_POLICY};
+use raftsman_controllers::NodeSummary;
 use raftsman_decode::decoded;
 use raftsman_state::{Compacted, Key, Object, Resource, View};
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 static POLICIES: LazyLock<Resource> = LazyLock::new(|| Resource::from("networking.k8s.io/networkpolicies"));
-const KINDS: [Kind; 3] = [Kind::Namespace, Kind::Policy, Kind::Pod];
+const KINDS: [Kind; 4] = [Kind::Namespace, Kind::Policy, Kind::Pod, Kind::Node];
 
 /// The NetworkPolicy state of all node streams.
 #[derive(Default)]
@@ -32,6 +33,7 @@ fn resource(kind: Kind) -> Resource {
         Kind::Namespace => "namespaces",
         Kind::Policy => POLICIES.as_str(),
         Kind::Pod => "pods",
+        Kind::Node => "nodes",
     })
 }
 
@@ -144,6 +146,7 @@ impl Policies {
                 Kind::Policy if &*name == TENANT_POLICY => {}
                 Kind::Policy => self.index.set_policy(&namespace, &name, None),
                 Kind::Pod => self.index.set_pod(&namespace, &name, None),
+                Kind::Node => self.index.set_orphans(&name, BTreeSet::new()),
             }
         }
     }
@@ -166,6 +169,10 @@ impl Policies {
         match kind {
             Kind::Namespace => self.set_namespace(name, object),
             Kind::Policy => self.index.set_policy(namespace, name, object.map(parse_policy)),
+            Kind::Node => {
+                let namespaces = object.map(|node| NodeSummary::of(node).orphan_namespaces.clone());
+                self.index.set_orphans(name, namespaces.unwrap_or_default());
+            }
             Kind::Pod => {
                 let pod = object.map_or(Ok(None), PodFacts::from_object);
                 let pod = pod.unwrap_or_else(|error| {
@@ -233,6 +240,35 @@ mod tests {
 
         put_namespace(&mut state, "team0", None);
         assert!(policies.take_updates(1, &state.view()).deletes.iter().any(|update| update.name == TENANT_POLICY));
+    }
+
+    #[test]
+    fn a_node_gets_the_policies_of_its_orphans_until_they_are_gone() {
+        let mut state = State::default();
+        let mut policies = Policies::default();
+        policies.join(1, "n1");
+        policies.join(2, "n2");
+
+        let report = |state: &mut State, orphans: &str| {
+            let annotations = serde_json::json!({ (raftsman_api::orphans::REPORT_ANNOTATION): orphans });
+            let node = serde_json::json!({ "metadata": { "annotations": annotations } }).to_string();
+            let key = Key::new(&resource(Kind::Node), "", "n1");
+            let op = Op::Put { key, meta: Arc::default(), body: Body::plain(node) };
+            state.apply(1, &Txn { ops: vec![op], ..Txn::default() });
+        };
+        let mut counts = |state: &State| {
+            [1, 2].map(|id| policies.take_updates(id, &state.view())).map(|sent| (sent.puts.len(), sent.deletes.len()))
+        };
+
+        report(&mut state, r#"{"pods": [{"namespace": "x", "name": "web"}]}"#);
+        put(&mut state, Kind::Policy, r#"{"spec": {"podSelector": {}, "policyTypes": ["Ingress"]}}"#);
+        assert_eq!(counts(&state), [(1, 0), (0, 0)]);
+
+        put(&mut state, Kind::Policy, r#"{"spec": {"podSelector": {}, "policyTypes": ["Egress"]}}"#);
+        assert_eq!(counts(&state), [(1, 0), (0, 0)]);
+
+        report(&mut state, "");
+        assert_eq!(counts(&state), [(0, 1), (0, 0)]);
     }
 
     #[test]

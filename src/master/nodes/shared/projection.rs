@@ -6,6 +6,7 @@ use bytes::Bytes;
 use raftsman_api::backend::{HOST_ADDRESSES_ANNOTATION, REACHABILITY_ANNOTATION};
 use raftsman_api::load_balancer::ANNOUNCER_ANNOTATION;
 use raftsman_api::nat::{NAT_ANNOTATION, PRIVATE_NETWORK_LABEL};
+use raftsman_api::orphans::HOLDS_ANNOTATION;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
@@ -27,6 +28,7 @@ const NODE_ANNOTATIONS: Keep = Fields(&[
     (HOST_ADDRESSES_ANNOTATION, All),
     (NAT_ANNOTATION, All),
     (ANNOUNCER_ANNOTATION, All),
+    (HOLDS_ANNOTATION, All),
 ]);
 const NODE_STATUS: Keep = Fields(&[
     ("addresses", All),

@@ -25,6 +25,8 @@ pub struct Index {
     streams: HashMap<u64, StreamState>,
     /// Streams by their node.
     nodes: HashMap<String, BTreeSet<u64>>,
+    /// The namespaces of the orphaned pods that nodes report, by node.
+    orphans: HashMap<Name, BTreeSet<String>>,
     /// Streams with new updates since the last `take_woken`.
     woken: BTreeSet<u64>,
 }
@@ -35,7 +37,7 @@ struct NamespaceEntry {
     labels: Option<Labels>,
     pods: BTreeMap<Name, PodEntry>,
     policies: BTreeMap<Name, PolicyEntry>,
-    /// Number of the namespace's pods per node.
+    /// Number of the namespace's pods per node. A node's orphans count as one.
     nodes: HashMap<String, usize>,
     /// The scopes that include this namespace.
     scopes: BTreeSet<Name>,
@@ -148,6 +150,22 @@ impl Index {
         self.remove_if_empty(&namespace);
     }
 
+    /// Sets the namespaces in which a node has orphaned pods. These get the policies, but are nobody's peers.
+    pub fn set_orphans(&mut self, node: &str, namespaces: BTreeSet<String>) {
+        let before = self.orphans.remove(node).unwrap_or_default();
+
+        for name in namespaces.symmetric_difference(&before) {
+            let change = if namespaces.contains(name) { Change::Add } else { Change::Remove };
+            let namespace = self.intern_namespace(name);
+            self.update_pod_count(&namespace, Some(node.to_owned()), change);
+            self.remove_if_empty(&namespace);
+        }
+
+        if !namespaces.is_empty() {
+            self.orphans.insert(node.into(), namespaces);
+        }
+    }
+
     /// Updates a policy; `None` removes it.
     pub fn set_policy(&mut self, namespace: &str, name: &str, policy: Option<TranslatedPolicy>) {
         let namespace: Name = self.intern_namespace(namespace);
@@ -184,6 +202,14 @@ impl Index {
             let all = pods.chain(policies).chain(itself).filter(|(kind, name)| !exists(*kind, namespace, name));
             stale_entries.extend(all.map(|(kind, name)| StaleEntry { kind, namespace: namespace.clone(), name }));
         }
+
+        let nodes = self.orphans.keys().filter(|node| !exists(Kind::Node, "", node));
+        stale_entries.extend(nodes.map(|node| StaleEntry {
+            kind: Kind::Node,
+            namespace: "".into(),
+            name: node.clone(),
+        }));
+
         stale_entries
     }
 
@@ -199,7 +225,9 @@ impl Index {
 
     /// Removes a namespace's entry if nothing is left in it.
     fn remove_if_empty(&mut self, name: &Name) {
-        let in_use = |ns: &NamespaceEntry| ns.labels.is_some() || !ns.pods.is_empty() || !ns.policies.is_empty();
+        let in_use = |ns: &NamespaceEntry| {
+            ns.labels.is_some() || !ns.pods.is_empty() || !ns.policies.is_empty() || !ns.nodes.is_empty()
+        };
         if self.namespaces.get(name).is_some_and(|ns| !in_use(ns)) {
             self.namespaces.remove(name);
         }
@@ -226,6 +254,7 @@ pub struct StaleEntry {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     Namespace,
+    Node,
     Pod,
     Policy,
 }
