@@ -9,6 +9,7 @@ use raftsman_node_objects::cache::ObjectCache;
 use raftsman_node_volumes::{Deletion, VolumeHost};
 use raftsman_proto::v1::VolumeReport;
 use raftsman_util::panic_guard::try_catch_blocking;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,6 +22,8 @@ const FIRST_RETRY_DELAY: Duration = Duration::from_secs(1);
 pub struct DirectoryReconciler {
     pub node: String,
     pub volumes: Arc<VolumeHost>,
+    /// The parent of the pods' directories.
+    pub pods_dir: PathBuf,
     pub cache: Arc<RwLock<ObjectCache>>,
     pub outbox: Arc<Outbox>,
     pub events: EventRecorder,
@@ -52,8 +55,28 @@ impl DirectoryReconciler {
         self.report_created();
         let finished = self.delete_ordered();
         self.report_orphans();
+        let has_reported = self.report_holds();
 
-        finished && !is_in_use
+        finished && has_reported && !is_in_use
+    }
+
+    /// Returns false if the orphans' volumes are unknown. The previous report then stays. Blocks.
+    fn report_holds(&self) -> bool {
+        match self.volumes.find_holds(&self.cache, &self.node, &self.pods_dir) {
+            Ok(None) => {}
+            Ok(Some(holds)) => {
+                let before = self.volumes.directories.holds.lock().replace(holds.clone());
+                if before != Some(holds) {
+                    self.status_trigger.request_report();
+                }
+            }
+            Err(error) => {
+                tracing::warn!(%error, "cannot list the volumes of orphaned pods; will retry");
+                return false;
+            }
+        }
+
+        true
     }
 
     /// Reports the directories whose existence the API does not record yet. Blocks.

@@ -23,7 +23,7 @@ mod watch;
 
 pub use confined::{CONFINED_GID, EXIT_NOT_FOUND, WORK_DIR, confined_command};
 pub use images::{ImageStore, ImageStoreConfig, SELF_IMAGE};
-pub use pods::{LocalPods, PodsConfig, discard_spilled_records, has_app_armor, purge};
+pub use pods::{LocalPods, PodsConfig, discard_spilled_records, has_app_armor, held_socket, purge};
 pub use preflight::{check_kernel, has_user_namespaces, preflight};
 pub use remote::{NFS_CLIENT_VARIABLE, RemoteMount, mount_remote};
 pub use subpath::{mount_subpath, read_subpath};

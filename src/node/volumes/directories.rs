@@ -4,7 +4,7 @@
 use crate::{DirectoryError, VolumeError, VolumeHost, claim, local_path, mount_table};
 use k8s_openapi::api::core::v1::{PersistentVolume, Pod};
 use parking_lot::{Mutex, RwLock};
-use raftsman_api::orphans::{MAX_DIRECTORIES, OrphanedDirectory, OrphanedPod, Orphans};
+use raftsman_api::orphans::{HeldVolumes, MAX_DIRECTORIES, OrphanedDirectory, OrphanedPod, Orphans};
 use raftsman_api::volumes::{DeleteOrder, directory_name, directory_node, was_directory_created};
 use raftsman_node_objects::cache::ObjectCache;
 use raftsman_node_objects::pod::is_terminal;
@@ -19,6 +19,8 @@ use tokio::sync::Notify;
 pub struct Directories {
     /// The latest result of [`VolumeHost::find_orphans`]; `None` before the first complete sync.
     pub orphans: Mutex<Option<Orphans>>,
+    /// The latest result of [`VolumeHost::find_holds`]; `None` before the first complete sync.
+    pub holds: Mutex<Option<HeldVolumes>>,
     /// UIDs of the pods that have a worker. A deleted pod keeps its worker until it has terminated.
     pub pods_with_worker: Mutex<BTreeSet<String>>,
     /// UIDs of those pods that have a terminal phase, and whose containers have all exited.

@@ -171,6 +171,16 @@ pub enum NotReady {
          `raftsman orphans remove-pod`"
     )]
     HeldByOrphan { namespace: String, name: String },
+    #[error(
+        "the volume is ReadWriteOnce, and the orphaned pod with UID {uid} still uses it on node {node}; end that pod with \
+         `raftsman orphans remove-pod`, or delete the Node if its machine is off"
+    )]
+    HeldOnNode { node: String, uid: String },
+    #[error(
+        "the volume is ReadWriteOnce, and node {node} has not reported its orphaned pods since the restore; start it, or \
+         delete the Node if its machine is off"
+    )]
+    OrphansUnknown { node: String },
     #[error("waiting for the removed pod with UID {uid} to stop, because it still uses this ReadWriteOnce volume")]
     HeldByRemovedPod { uid: String },
     #[error("waiting for the previous pod {namespace}/{name} (UID {uid}) to stop, because it may use the same volumes")]

@@ -5,15 +5,24 @@
 //!
 //! Each pod that uses such a volume has a marker file among its volumes. Unlike the cached Pod, the marker lasts
 //! through the grace period of an orphan that is being removed, and is deleted only when its containers are gone.
+//!
+//! For network volumes, each node lists its orphans' markers on its Node, which all other nodes receive. After a restore,
+//! a first mount also waits until every node has reported again, because until then any of them may have an orphan.
 
 use crate::{NotReady, VolumeError, VolumeHost};
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use parking_lot::RwLock;
+use raftsman_api::fencing::may_be_remote;
+use raftsman_api::orphans::{HeldVolumes, ordered_removals};
 use raftsman_node_host::pod_volume_dir;
 use raftsman_node_objects::cache::ObjectCache;
 use sha2::{Digest as _, Sha256};
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::{fs, io};
+
+/// Volume names cannot contain a dot, so a marker cannot collide with a volume.
+const MARKER_PREFIX: &str = ".uses-";
 
 /// Marks the volume as used by the pod whose directory is `pod_dir`. Idempotent. Blocks.
 ///
@@ -30,7 +39,8 @@ pub(crate) fn acquire(
         return Ok(());
     }
 
-    let name = marker_name(volume);
+    let digest = storage_digest(volume);
+    let name = format!("{MARKER_PREFIX}{digest}");
     let marker = pod_volume_dir(pod_dir, &name);
     let failed = |error: io::Error| VolumeError::io(&marker, error);
     if marker.exists() {
@@ -46,9 +56,81 @@ pub(crate) fn acquire(
                 check_holder(host, &other.file_name().to_string_lossy(), &other.path(), &cache.read())?;
             }
         }
+
+        if may_be_remote(volume) {
+            check_reports(&digest, &cache.read())?;
+        }
     }
 
     fs::write(&marker, "").map_err(failed)
+}
+
+/// Checks that no node has, or may have, an orphan on this storage. This node's own report is as good as any other's.
+fn check_reports(digest: &str, cache: &ObjectCache) -> Result<(), NotReady> {
+    for (name, node) in cache.nodes() {
+        let Some(mut held) = HeldVolumes::from_node(node) else { continue };
+
+        if let Some(uid) = held.volumes.remove(digest) {
+            return Err(NotReady::HeldOnNode { node: name.clone(), uid });
+        }
+        if held.epoch < cache.freshness.last_epoch {
+            return Err(NotReady::OrphansUnknown { node: name.clone() });
+        }
+    }
+
+    Ok(())
+}
+
+impl VolumeHost {
+    /// Returns what the orphans of `node` hold, or `None` while the node's cache is not synced. `pods_dir` is the parent of
+    /// the pods' directories. Blocks.
+    ///
+    /// # Errors
+    ///
+    /// An orphan's directory cannot be read.
+    pub fn find_holds(
+        &self,
+        cache: &RwLock<ObjectCache>,
+        node: &str,
+        pods_dir: &Path,
+    ) -> Result<Option<HeldVolumes>, VolumeError> {
+        let cache = cache.read();
+        let Some(epoch) = cache.freshness.epoch else { return Ok(None) };
+
+        // An orphan that is being removed has left the cache, but can write throughout its grace period.
+        let removed = cache.node(node).map(|node| ordered_removals(node)).unwrap_or_default();
+        let removed = removed.into_iter().filter(|uid| !uid.contains('/'));
+        let kept = cache.freshness.orphaned_pods.iter().filter_map(|name| cache.pod(name)?.metadata.uid.as_deref());
+        let orphans: BTreeSet<String> = kept.chain(removed).map(str::to_owned).collect();
+        drop(cache);
+
+        let mut held = HeldVolumes { epoch, ..HeldVolumes::default() };
+        for uid in orphans {
+            if !self.directories.finished_pods.lock().contains(&uid) {
+                let digests = marked_digests(&pods_dir.join(&uid))?;
+                held.volumes.extend(digests.into_iter().map(|digest| (digest, uid.clone())));
+            }
+        }
+
+        Ok(Some(held))
+    }
+}
+
+fn marked_digests(pod_dir: &Path) -> Result<Vec<String>, VolumeError> {
+    let directory = pod_volume_dir(pod_dir, "");
+    let failed = |error: io::Error| VolumeError::io(&directory, error);
+    let entries = match fs::read_dir(&directory) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries.map_err(failed)?,
+    };
+
+    let mut digests = Vec::new();
+    for entry in entries {
+        let name = entry.map_err(failed)?.file_name();
+        digests.extend(name.to_string_lossy().strip_prefix(MARKER_PREFIX).map(str::to_owned));
+    }
+
+    Ok(digests)
 }
 
 /// Whether the claim allows many writers or none. `ReadOnlyMany` beside `ReadWriteOnce` still means one writer.
@@ -88,12 +170,10 @@ fn has_sandbox(pod_dir: &Path) -> bool {
 }
 
 /// Names the storage instead of the object, because `raftsman orphans adopt` gives a directory a new PersistentVolume.
-fn marker_name(volume: &PersistentVolume) -> String {
+fn storage_digest(volume: &PersistentVolume) -> String {
     let spec = volume.spec.as_ref();
     let csi = spec.and_then(|spec| spec.csi.as_ref()).map(|csi| format!("csi {} {}", csi.driver, csi.volume_handle));
     let storage = csi.unwrap_or_else(|| format!("volume {}", volume.metadata.name.as_deref().unwrap_or_default()));
 
-    // Volume names cannot contain a dot, so this cannot collide.
-    let digest: String = Sha256::digest(storage).iter().take(16).map(|byte| format!("{byte:02x}")).collect();
-    format!(".uses-{digest}")
+    Sha256::digest(storage).iter().take(16).map(|byte| format!("{byte:02x}")).collect()
 }

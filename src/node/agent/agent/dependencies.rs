@@ -54,10 +54,14 @@ impl Dependencies {
 
         let seccomp_dir = kubelet.root().join("seccomp");
         let pods = PodsConfig { lease_page, log_dir: log_dir(config), seccomp_dir, ..PodsConfig::new(state, group) };
-        let pods = LocalPods::new(pods, images.clone()).await?;
 
+        // The supervisors hold the socket of the rules that restrict their pods, so that those rules last as long as they do.
         let key_file = Some(state_dir(config).join("network-key"));
-        let network = LinuxNetwork::new(LinuxConfig { resolver, key_file, ..LinuxConfig::default() }).await?;
+        let network = LinuxConfig { resolver, key_file, ..LinuxConfig::default() };
+        let network = LinuxNetwork::inheriting(network, raftsman_runtime::held_socket(&pods).await).await?;
+        let held_socket = Some(Arc::new(network.table_owner().await?));
+        let pods = LocalPods::new(PodsConfig { held_socket, ..pods }, images.clone()).await?;
+
         let host_ips = config.addresses().iter().copied().collect();
         let addresses = LoadBalancerVips::new(host_ips).await?;
 

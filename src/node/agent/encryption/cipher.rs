@@ -17,9 +17,8 @@ const MAGIC: &[u8] = b"\0raftsman-secret-1\0";
 
 /// Encrypts the node's copies of Secrets and tokens. Until it is enabled, it writes them as they are.
 ///
-/// The key's existence records that the cluster has reached the level for encryption, so a node that boots without masters
-/// goes on encrypting. All that the key protects is a copy of what the masters have. If it is lost, the node makes a new
-/// one, treats the old files as unreadable, and gets their content again with its next sync.
+/// All that the key protects is a copy of what the masters have. If it is lost, the node makes a new one, treats the old
+/// files as unreadable, and gets their content again with its next sync.
 #[derive(Default)]
 pub struct SecretCipher {
     file: KeyFile,
@@ -31,12 +30,7 @@ pub struct SecretCipher {
 
 impl SecretCipher {
     pub fn open(config: &HostConfig) -> Self {
-        let cipher = Self { file: KeyFile::of(config), ..Self::default() };
-        if cipher.file.load().is_some() {
-            cipher.enable();
-        }
-
-        cipher
+        Self { file: KeyFile::of(config), ..Self::default() }
     }
 
     /// Encrypts from now on. Blocks the first time, to create the key.

@@ -27,7 +27,7 @@ impl KeyFile {
         Self { candidates: dirs.map(|dir| dir.join(NODE_SECRETS_KEY_FILE)).collect(), ..Self::default() }
     }
 
-    pub(super) fn load(&self) -> Option<KeyBytes> {
+    fn load(&self) -> Option<KeyBytes> {
         self.candidates.iter().find_map(|path| read(path).ok().flatten())
     }
 

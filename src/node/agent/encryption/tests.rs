@@ -50,9 +50,13 @@ fn unusable_pki_dir_does_not_cost_the_key() {
     let root = tempfile::tempdir().unwrap();
     fs::write(root.path().join("file"), "").unwrap();
     let config = config(root.path(), "file/pki");
+    let path = root.path().join("token");
 
-    SecretCipher::open(&config).enable();
-    assert!(SecretCipher::open(&config).is_enabled());
+    let cipher = SecretCipher::open(&config);
+    cipher.enable();
+    cipher.write(&path, SECRET).unwrap();
+
+    assert_eq!(SecretCipher::open(&config).read(&path).unwrap(), SECRET);
 }
 
 #[test]
@@ -94,6 +98,23 @@ async fn cached_secrets_are_encrypted_from_level_5_and_open_without_masters() {
 }
 
 #[tokio::test]
+async fn key_of_an_earlier_cluster_does_not_begin_encryption() {
+    let root = tempfile::tempdir().unwrap();
+    let config = config(root.path(), "pki");
+    let cache = open_cache(&config);
+    cache.set_cluster_level(5);
+    cache.flush().await;
+    assert!(open_cache(&config).cipher().is_enabled(), "a boot without masters");
+
+    fs::remove_dir_all(&config.data_dir).unwrap();
+    let cache = open_cache(&config);
+    cache.set_cluster_level(4);
+    put(&cache, "s");
+    cache.flush().await;
+    assert!(is_revealed(&config, "s"), "the previous release must be able to read it");
+}
+
+#[tokio::test]
 async fn lost_or_damaged_key_costs_only_the_copies() {
     for damage in [fs::remove_file, |key_file| fs::write(key_file, "torn")] {
         let root = tempfile::tempdir().unwrap();
@@ -105,7 +126,7 @@ async fn lost_or_damaged_key_costs_only_the_copies() {
 
         damage(root.path().join("pki/secrets.key")).unwrap();
         let cache = open_cache(&config);
-        assert_eq!(loaded(&cache), Vec::<Vec<u8>>::new());
+        assert_eq!(loaded(&cache), [b""], "the Secret is known to exist");
 
         put(&cache, "s");
         cache.flush().await;

@@ -6,6 +6,7 @@ use crate::pod_worker::DesiredPod;
 use k8s_openapi::api::core::v1::{Pod, PodSpec as DeclaredSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use raftsman_network::interface::PodAddresses;
+use raftsman_node_objects::cache::Name;
 use raftsman_runtime::interface::PodStatus as ObservedPod;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -28,15 +29,10 @@ impl MainLoop {
                 tracing::info!(uid = spec.uid, namespace = spec.namespace, name = spec.name, "removing orphaned pod");
 
                 let name = (spec.namespace.clone(), spec.name.clone());
-                let desired = DesiredPod {
-                    pod: Arc::new(pod_from_runtime(observed)),
-                    orphan: true,
-                    unsynced: false,
-                    resizing: ResizeState::default(),
-                };
-                self.spawn_worker(spec.uid.clone(), name, desired, None, None);
+                self.spawn_removal(spec.uid.clone(), name, spec.host_network);
             }
         }
+        self.adopt_damaged_pods().await;
         self.adopted_all = true;
 
         let by_uid: BTreeMap<&str, &ObservedPod> = running.iter().map(|pod| (pod.spec.uid.as_str(), pod)).collect();
@@ -67,6 +63,39 @@ impl MainLoop {
         fenced.filter(|uid| orphan(uid)).cloned().collect()
     }
 
+    /// Removes the pods that neither the masters nor an intact record describe. They would hold their volumes for ever.
+    async fn adopt_damaged_pods(&mut self) {
+        let damaged = self.context.pods.damaged_pods().await.unwrap_or_else(|error| {
+            tracing::warn!(%error, "failed to list the pods with a damaged record");
+            Vec::new()
+        });
+
+        for uid in damaged {
+            if !self.workers.contains_key(&uid) {
+                tracing::info!(uid, "removing an unknown pod whose record is damaged");
+                self.spawn_removal(uid, Name::default(), false);
+            }
+        }
+    }
+
+    /// Starts a worker with a stub for a pod that only the runtime knows.
+    fn spawn_removal(&mut self, uid: String, name: Name, host_network: bool) {
+        let pod = Pod {
+            metadata: ObjectMeta {
+                uid: Some(uid.clone()),
+                namespace: Some(name.0.clone()),
+                name: Some(name.1.clone()),
+                ..ObjectMeta::default()
+            },
+            spec: Some(DeclaredSpec { host_network: Some(host_network), ..DeclaredSpec::default() }),
+            status: None,
+        };
+
+        let desired =
+            DesiredPod { pod: Arc::new(pod), orphan: true, unsynced: false, resizing: ResizeState::default() };
+        self.spawn_worker(uid, name, desired, None, None);
+    }
+
     /// Lets pods run in the new epoch once fenced orphans are removed, or after a timeout, so that a stuck orphan does
     /// not keep the others frozen.
     pub(super) fn publish_synced_epoch(&mut self) {
@@ -76,20 +105,5 @@ impl MainLoop {
         {
             self.context.epochs.mark_synced(pending.epoch);
         }
-    }
-}
-
-/// A stub for a pod that only the runtime knows.
-fn pod_from_runtime(observed: &ObservedPod) -> Pod {
-    let spec = &observed.spec;
-    Pod {
-        metadata: ObjectMeta {
-            uid: Some(spec.uid.clone()),
-            namespace: Some(spec.namespace.clone()),
-            name: Some(spec.name.clone()),
-            ..ObjectMeta::default()
-        },
-        spec: Some(DeclaredSpec { host_network: Some(spec.host_network), ..DeclaredSpec::default() }),
-        status: None,
     }
 }

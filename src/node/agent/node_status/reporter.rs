@@ -154,7 +154,7 @@ impl StatusReporter {
         set_csi_drivers(node, drivers.labels(), in_use);
 
         set_fenced_volumes(node, Arc::clone(drivers), self.stored_node()).await;
-        set_directory_annotations(node, self.volumes.directories.orphans.lock().as_ref());
+        set_directory_annotations(node, &self.volumes.directories);
     }
 }
 

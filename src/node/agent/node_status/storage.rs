@@ -2,9 +2,9 @@
 
 use k8s_openapi::api::core::v1::Node;
 use raftsman_api::fencing::FENCED_VOLUMES_ANNOTATION;
-use raftsman_api::orphans::{Orphans, REPORT_ANNOTATION};
+use raftsman_api::orphans::{HOLDS_ANNOTATION, REPORT_ANNOTATION};
 use raftsman_api::volumes::DELETES_ON_ORDER;
-use raftsman_node_volumes::CsiDrivers;
+use raftsman_node_volumes::{CsiDrivers, Directories};
 use raftsman_util::panic_guard::try_catch_blocking;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -45,9 +45,15 @@ pub async fn set_fenced_volumes(node: &mut Node, drivers: Arc<CsiDrivers>, store
     node.metadata.annotations.get_or_insert_default().insert(FENCED_VOLUMES_ANNOTATION.to_owned(), value);
 }
 
-/// Declares that the node deletes directories only when instructed, and lists its orphaned ones once they are known.
-pub fn set_directory_annotations(node: &mut Node, orphans: Option<&Orphans>) {
+/// Declares that the node deletes directories only when instructed, and lists its orphans once they are known.
+pub fn set_directory_annotations(node: &mut Node, directories: &Directories) {
     let annotations = node.metadata.annotations.get_or_insert_default();
     annotations.insert(DELETES_ON_ORDER.to_owned(), "true".to_owned());
-    annotations.extend(orphans.map(|orphans| (REPORT_ANNOTATION.to_owned(), orphans.annotation())));
+
+    if let Some(orphans) = &*directories.orphans.lock() {
+        annotations.insert(REPORT_ANNOTATION.to_owned(), orphans.annotation());
+    }
+    if let Some(holds) = &*directories.holds.lock() {
+        annotations.insert(HOLDS_ANNOTATION.to_owned(), holds.annotation());
+    }
 }

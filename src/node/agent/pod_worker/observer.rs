@@ -52,4 +52,15 @@ impl Observer {
 
         Ok(observed)
     }
+
+    /// Kills and deletes the pod if its record is damaged. The runtime cannot stop such a pod gracefully, and no retry
+    /// would make it readable.
+    pub async fn remove_if_damaged(&self) -> Result<(), RuntimeError> {
+        if self.pods.damaged_pods().await?.contains(&self.handle.uid) {
+            tracing::warn!("the terminating pod's record is damaged; killing it");
+            self.pods.remove_pod(&self.handle.uid).await?;
+        }
+
+        Ok(())
+    }
 }

@@ -219,7 +219,11 @@ impl Worker {
         self.state.resizing.clone_from(&desired.resizing);
 
         let start = Instant::now();
-        let observed = self.observer.observe(&desired.pod, self.volumes.paths()).await?;
+        let observed = self.observer.observe(&desired.pod, self.volumes.paths()).await;
+        if observed.is_err() && (desired.orphan || desired.pod.metadata.deletion_timestamp.is_some()) {
+            self.observer.remove_if_damaged().await?;
+        }
+        let observed = observed?;
 
         Ok(Step { start, desired, observed, network_ready })
     }

@@ -75,7 +75,7 @@ fn authorize(der: &[u8], organizations: &[&str], cache: &RwLock<ObjectCache>, al
             NODES => Role::Node,
             _ => return Ok(()),
         };
-        match cache.read().revocations.check(&host, role) {
+        match cache.read().check_host(&host, role) {
             Ok(()) => return Ok(()),
             Err(rejection) => reason = rejection.to_string(),
         }

@@ -1,7 +1,8 @@
 //! On-disk cache of the desired state, so that the agent can start without masters. Secrets are encrypted.
 //!
 //! Each object is one file, replaced atomically by a single writer thread. The next full sync restores a lost file.
-//! Until then, the records of [`super::restrictions`] keep a lost policy from opening a pod.
+//! Until then, the records of [`super::restrictions`] keep a lost policy from opening a pod, and [`super::checksums`]
+//! reveal a lost revocation or Node.
 
 use crate::encryption::{ENCRYPTION_LEVEL, SecretCipher};
 use crate::error::AgentError;
@@ -36,6 +37,14 @@ pub struct Position {
     pub records_restrictions: bool,
 }
 
+impl Position {
+    /// Whether release 0.2.0 left the cache. It is trusted, because an upgrade must not close running pods. A lost position
+    /// looks like a new node's, and earns no such trust.
+    pub fn predates_records(&self) -> bool {
+        !self.records_restrictions && *self != Self::default()
+    }
+}
+
 enum Command {
     Put(PathBuf, Bytes),
     PutSecret(PathBuf, Bytes, Arc<SecretCipher>),
@@ -56,10 +65,14 @@ pub struct Cache {
 pub struct CachedObject {
     pub resource: String,
     pub name: Name,
+    /// Empty if the file cannot be read or decrypted.
     pub json: Vec<u8>,
 }
 
 const POSITION_FILE: &str = "position.json";
+/// Exists once the cluster has reached the level for encryption. The key cannot show that: it is outside `dataDir`, and may be
+/// left from an earlier cluster.
+const ENCRYPTION_MARKER: &str = "encrypted";
 const NO_NAMESPACE: &str = "_";
 const SECRETS: &str = "secrets";
 
@@ -135,6 +148,10 @@ impl Cache {
 
     /// Uses the node's key, instead of one that ends with this process.
     pub fn with_cipher(self, cipher: Arc<SecretCipher>) -> Self {
+        if self.dir.join(ENCRYPTION_MARKER).exists() {
+            cipher.enable();
+        }
+
         Self { cipher, ..self }
     }
 
@@ -146,6 +163,11 @@ impl Cache {
     pub fn set_cluster_level(&self, level: u32) {
         if level >= ENCRYPTION_LEVEL {
             self.cipher.enable();
+
+            let marker = self.dir.join(ENCRYPTION_MARKER);
+            if !marker.exists() {
+                self.send(Command::PutDurably(marker, Bytes::new()));
+            }
             self.send(Command::EncryptSecrets(self.dir.join(SECRETS), Arc::clone(&self.cipher)));
         }
     }
@@ -190,7 +212,7 @@ impl Cache {
         let _ = wait.await;
     }
 
-    /// Loads the cache left by a previous agent, skipping unreadable files.
+    /// Loads the cache left by a previous agent.
     pub fn load(&self) -> (Position, Vec<CachedObject>) {
         let position = fs::read(self.dir.join(POSITION_FILE)).ok().and_then(|json| serde_json::from_slice(&json).ok());
 
@@ -204,9 +226,10 @@ impl Cache {
                         continue;
                     }
 
-                    let Ok(json) = self.cipher.read(&object) else {
-                        continue;
-                    };
+                    let json = self.cipher.read(&object).unwrap_or_else(|error| {
+                        tracing::warn!(path = %object.display(), %error, "failed to read a cached object");
+                        Vec::new()
+                    });
                     let namespace = file_name(&namespace);
                     let namespace = if namespace == NO_NAMESPACE { String::new() } else { namespace };
                     objects.push(CachedObject {

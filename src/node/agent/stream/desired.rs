@@ -1,13 +1,15 @@
 //! Applies the masters' messages: updates the object cache, persists it, and notifies the agent's main loop.
 
 use super::cache::{Cache, Position};
+use super::checksums::Checksums;
+use super::load::{Loaded, load};
 use super::restrictions;
 use crate::plan::Termination;
 use k8s_openapi::api::core::v1::{PersistentVolume, Pod};
 use parking_lot::RwLock;
 use raftsman_api::orphans::ordered_removals;
 use raftsman_api::volumes::DeleteOrder;
-use raftsman_node_objects::cache::{Announcers, Change, Name, ObjectCache, UnresponsiveNodes, recycler_node};
+use raftsman_node_objects::cache::{Announcers, Change, Losses, Name, ObjectCache, UnresponsiveNodes, recycler_node};
 use raftsman_proto::batch::{BucketDigests, InvalidBatch, bucket_of, decode};
 use raftsman_proto::held::HeldObjects;
 use raftsman_proto::v1::{Batch, Delete, MasterList, Put, Synced, UnchangedBuckets, Welcome};
@@ -63,6 +65,7 @@ pub struct DesiredState {
     pub(super) held: HeldObjects<Put>,
     objects: Arc<RwLock<ObjectCache>>,
     pub(super) cache: Cache,
+    checksums: Checksums,
     position: Position,
     saved_revision: u64,
     known: BTreeSet<Key>,
@@ -84,21 +87,7 @@ pub struct DesiredState {
 impl DesiredState {
     /// Restores the state from the on-disk cache.
     pub fn new(cache: Cache, objects: Arc<RwLock<ObjectCache>>, events: mpsc::UnboundedSender<SyncEvent>) -> Self {
-        let (mut position, mut cached) = cache.load();
-        let records = restrictions::take_records(&mut cached);
-        let mut known = BTreeSet::new();
-        for object in cached {
-            match objects.write().put(&object.resource, &object.name, &object.json) {
-                Ok(_) => {
-                    known.insert((object.resource, object.name));
-                }
-                Err(error) => {
-                    tracing::warn!(resource = object.resource, name = ?object.name, %error, "failed to decode cached object");
-                }
-            }
-        }
-
-        restrictions::restore(&cache, &objects, &mut position, records);
+        let Loaded { position, known, checksums } = load(&cache, &objects);
 
         let saved_revision = position.revision;
         let voters = watch::Sender::new(position.voters);
@@ -111,6 +100,7 @@ impl DesiredState {
             held: HeldObjects::default(),
             objects,
             cache,
+            checksums,
             position,
             saved_revision,
             known,
@@ -161,6 +151,7 @@ impl DesiredState {
         self.sync = Some(FullSync { epoch, previous_revision, seen: BTreeSet::new(), gone: Vec::new() });
         self.mark_stale();
         self.objects.write().distrust_policies();
+        self.objects.write().freshness.last_epoch = epoch;
         self.set_masters(&welcome.masters, welcome.voters);
         self.cache.save_position(&self.position);
     }
@@ -198,7 +189,11 @@ impl DesiredState {
         self.save_position();
     }
 
+    /// Call it only when the cache is complete.
     fn record_restrictions(&mut self) {
+        self.checksums.store(&self.cache);
+        self.pending.extend(self.objects.write().set_losses(Losses::default()));
+
         // A record can change without an object, and the network must still be woken.
         if restrictions::record(&self.cache, &self.objects) && self.pending.is_empty() {
             self.pending.push(Change::Policies);
@@ -253,6 +248,7 @@ impl DesiredState {
 
         match changes {
             Ok(changes) => {
+                self.checksums.put(&key.0, &key.1, &put.json);
                 self.cache.put(&key.0, &key.1, put.json);
                 if key.0 == PODS {
                     self.position.kept.remove(&key.1);
@@ -371,6 +367,7 @@ impl DesiredState {
             sync.seen.remove(key);
         }
 
+        self.checksums.remove(&key.0, &key.1);
         self.cache.remove(&key.0, &key.1);
         let changes = self.objects.write().delete(&key.0, &key.1);
         self.pending.extend(changes);

@@ -1,11 +1,13 @@
 //! The node's stream to the masters. It connects to one master at a time and fails over when that one stops responding.
 
 mod cache;
+mod checksums;
 mod client;
 mod desired;
 mod heartbeat;
 mod identity;
 mod lineage;
+mod load;
 mod outbox;
 mod renewal;
 mod restrictions;

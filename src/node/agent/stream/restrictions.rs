@@ -19,9 +19,7 @@ pub(super) fn restore(
     position: &mut Position,
     records: Vec<CachedObject>,
 ) {
-    // Release 0.2.0 keeps no records, and its running pods must not be closed by an upgrade. A lost position looks
-    // like a new node's, and earns no such trust.
-    let predates_records = !position.records_restrictions && *position != Position::default();
+    let predates_records = position.predates_records();
     position.records_restrictions = true;
 
     for CachedObject { name, json, .. } in records {

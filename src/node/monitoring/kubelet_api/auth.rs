@@ -138,10 +138,10 @@ impl Authorizer {
 
         if let Some(host) = HostIdentity::from_der(der) {
             let objects = self.objects.read();
-            if objects.revocations.check(&host, Role::Master).is_ok() {
+            if objects.check_host(&host, Role::Master).is_ok() {
                 return Some(Holder::Privileged);
             }
-            objects.revocations.check(&host, Role::Node).ok()?;
+            objects.check_host(&host, Role::Node).ok()?;
             groups.retain(|group| *group != MASTERS_GROUP);
         }
 

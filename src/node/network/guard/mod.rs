@@ -51,12 +51,6 @@ impl Guard {
         }
     }
 
-    /// For a second table, which would only count the same connections again.
-    pub fn without_limits(mut self) -> Self {
-        self.table.omit_limits();
-        self
-    }
-
     pub fn set_hosts(&mut self, hosts: Arc<ClusterHosts>) -> Result<(), NetworkError> {
         self.hosts = hosts;
         self.sync()

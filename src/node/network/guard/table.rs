@@ -21,10 +21,6 @@ impl GuardTable {
         Self { name, socket, installed: BTreeMap::new(), unsupported: None }
     }
 
-    pub fn omit_limits(&mut self) {
-        self.unsupported = Some(vec![RATE_LIMIT, CONNECTION_LIMIT]);
-    }
-
     /// Whether the kernel's table has a rule for this interface, which only those of tenants' pods have.
     pub fn restricts(&mut self, interface: &str) -> Result<bool, NftError> {
         let mut attrs = Attrs::default();

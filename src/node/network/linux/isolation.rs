@@ -14,8 +14,9 @@ use std::sync::Arc;
 pub(super) async fn open_owned_tables(
     config: &LinuxConfig,
     namespace: &Namespace,
+    inherited: Option<OwnedFd>,
 ) -> Result<(OwnedTables, OwnedFd), NetworkError> {
-    let inherited = table_owner::retrieve(config.resolver.directory.clone()).await;
+    let inherited = table_owner::retrieve(config.resolver.directory.clone()).await.or(inherited);
 
     let table = config.table.clone();
     let prefix = config.prefix.clone();
@@ -29,6 +30,17 @@ pub(super) async fn open_owned_tables(
 }
 
 impl LinuxNetwork {
+    /// A descriptor of the socket that owns the tables which outlast a reload of the host's firewall. They last for as long
+    /// as any process has one.
+    ///
+    /// # Errors
+    /// The process is out of descriptors.
+    pub async fn table_owner(&self) -> Result<OwnedFd, NetworkError> {
+        let descriptor = self.policies.lock().await.table_owner();
+
+        descriptor.map_err(|error| NetworkError::kernel("duplicate the socket that owns nftables tables", error))
+    }
+
     /// Updates everything that depends on the hosts. A failure of one part does not stop the others.
     pub(super) async fn protect_hosts(&self, hosts: Arc<ClusterHosts>) -> Result<(), NetworkError> {
         let masters = hosts.masters.clone();

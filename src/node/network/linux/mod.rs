@@ -118,6 +118,14 @@ impl LinuxNetwork {
     /// # Errors
     /// `Unsupported` if the kernel lacks nf_tables; `Invalid` for an invalid configuration.
     pub async fn new(config: LinuxConfig) -> Result<Self, NetworkError> {
+        Self::inheriting(config, None).await
+    }
+
+    /// Like [`Self::new`], with an earlier agent's [`Self::table_owner`], in case the resolver has lost its own.
+    ///
+    /// # Errors
+    /// As for [`Self::new`].
+    pub async fn inheriting(config: LinuxConfig, owner: Option<std::os::fd::OwnedFd>) -> Result<Self, NetworkError> {
         if config.prefix.is_empty() || config.prefix.len() > 3 || !config.prefix.bytes().all(|b| b.is_ascii_lowercase())
         {
             let prefix = config.prefix;
@@ -134,7 +142,7 @@ impl LinuxNetwork {
         let open_sockets = || Ok(TableSockets::open().map_err(MissingFeature::NetfilterNetlink)?);
         let TableSockets { services, policies, federation, guard } = namespace.run(open_sockets).await?;
 
-        let (owned, table_owner) = isolation::open_owned_tables(&config, &namespace).await?;
+        let (owned, table_owner) = isolation::open_owned_tables(&config, &namespace, owner).await?;
 
         let sockets = services.iter().chain(&policies).chain([&federation, &guard]);
         let nftables = sockets.map(NftSocket::port).chain([owned.port()]).collect();

@@ -3,6 +3,8 @@
 //! `nft flush ruleset` skips a table that is owned by a netlink socket, and no other socket can change
 //! one. But the kernel deletes such a table when its socket is closed. So the node has each table twice: the ordinary
 //! one survives the death of all its processes, and the owned one survives a flush. A packet must pass both.
+//!
+//! The agent, the resolver and every pod's supervisor have a descriptor of that socket.
 
 use crate::guard::Guard;
 use crate::interface::{IpFamily, NetworkError};
@@ -42,7 +44,7 @@ impl OwnedTables {
         };
 
         let handle = || NftSocket::table_owner(socket.as_fd());
-        let guard = Guard::new(&name, pod_prefix, handle()?).without_limits();
+        let guard = Guard::new(&name, pod_prefix, handle()?);
         Ok(Self {
             tables: TableSet::new(&format!("{name}-policies-"), [handle()?, handle()?], guard),
             source_table: format!("{name}-sources"),

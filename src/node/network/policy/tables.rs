@@ -25,6 +25,11 @@ impl PolicyTables {
         Self { ordinary: TableSet::new(name, sockets, guard), owned }
     }
 
+    /// See [`OwnedTables::descriptor`].
+    pub fn table_owner(&self) -> std::io::Result<std::os::fd::OwnedFd> {
+        self.owned.descriptor()
+    }
+
     pub fn set_hosts(&mut self, hosts: &Arc<ClusterHosts>) -> Result<(), NetworkError> {
         self.with_both(|tables| tables.guard.set_hosts(Arc::clone(hosts)))
     }

@@ -408,6 +408,38 @@ async fn policies_outlive_the_resolver() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn any_holder_of_the_socket_keeps_policies_through_a_flush_and_hands_them_on() {
+    let mut lab = Lab::new(1).await;
+    let web = lab.pod(0, "web").await;
+    let client = lab.pod(0, "client").await;
+    tcp_server(&web.netns, "web", 8080);
+    let address = format!("{}:8080", web.ip);
+
+    let pods = vec![isolated(&web, &Isolation { ingress: Some(Vec::new()), ..Isolation::default() })];
+    lab.hosts[0].network.set_policies(PolicyUpdate { is_full: true, pods, addresses: Vec::new() }).await.unwrap();
+
+    // As a pod's supervisor does, while the agent and the resolver have ended.
+    let held = lab.hosts[0].network.table_owner().await.unwrap();
+    lab.hosts[0].restart().await;
+    lab.hosts[0].resolver().stop().await;
+    lab.hosts[0].restart().await;
+
+    let Some(flushed) = lab.hosts[0].netns.run(|| run_optional_tool("nft", &["flush", "ruleset"])) else { return };
+    assert!(flushed.status.success(), "{flushed:?}");
+    try_probe(&client.netns, &address).unwrap_err();
+
+    let netns = Some(lab.hosts[0].netns.path().to_owned());
+    let config = raftsman_network::LinuxConfig { resolver: lab.hosts[0].resolver(), netns, ..Default::default() };
+    lab.hosts[0].network =
+        raftsman_network::LinuxNetwork::inheriting(config, Some(held.try_clone().unwrap())).await.unwrap();
+    lab.hosts[0].configure_network().await;
+
+    let pods = vec![isolated(&web, &Isolation::default())];
+    lab.hosts[0].network.set_policies(PolicyUpdate { is_full: true, pods, addresses: Vec::new() }).await.unwrap();
+    probe(&client.netns, &address);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_agent_that_cannot_inherit_the_owned_tables_rebuilds_them() {
     let mut lab = Lab::new(1).await;
     let _web = lab.pod(0, "web").await;

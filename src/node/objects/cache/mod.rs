@@ -6,6 +6,8 @@
 
 mod change;
 mod freshness;
+mod intersection;
+mod losses;
 mod mirror_pods;
 mod network_policies;
 mod policy_tracker;
@@ -15,6 +17,7 @@ mod updates;
 
 pub use change::{Change, Name};
 pub use freshness::Freshness;
+pub use losses::{HostRejection, Losses};
 use mirror_pods::MirrorPods;
 pub use network_policies::NetworkPolicies;
 use network_policies::PolicyChanges;
@@ -42,6 +45,9 @@ use tokio::sync::watch;
 /// The label that ties an endpoint slice to its service.
 const SERVICE_LABEL: &str = "kubernetes.io/service-name";
 
+const CONFIG_MAPS: &str = "configmaps";
+const SECRETS: &str = "secrets";
+
 /// Decoded objects, by name.
 #[derive(Debug, Default)]
 pub struct ObjectCache {
@@ -51,6 +57,9 @@ pub struct ObjectCache {
     static_pods: MirrorPods,
     secrets: BTreeMap<Name, Arc<Secret>>,
     config_maps: BTreeMap<Name, Arc<ConfigMap>>,
+    /// Secrets and ConfigMaps that exist, but could not be decoded, each with its resource.
+    unreadable: BTreeSet<(&'static str, Name)>,
+    losses: Losses,
     trust_bundles: BTreeMap<String, Arc<ClusterTrustBundle>>,
     runtime_classes: BTreeMap<String, Arc<RuntimeClass>>,
     services: BTreeMap<Name, Arc<Service>>,
@@ -75,7 +84,7 @@ pub struct ObjectCache {
     /// The additional addresses of hosts that are only masters, by member ID.
     pub master_addresses: BTreeMap<String, Vec<IpAddr>>,
     /// Hosts whose certificates are revoked.
-    pub revocations: RevocationList,
+    revocations: RevocationList,
     /// The hosts that are ordered to renew their certificates.
     pub renewal_orders: watch::Sender<BTreeMap<String, RenewalOrder>>,
     /// The last record of the cluster's CAs. Its deletion, as by a restore, changes nothing.

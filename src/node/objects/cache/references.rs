@@ -1,6 +1,6 @@
 //! Finds the API objects that a pod references.
 
-use super::{Change, Name};
+use super::{CONFIG_MAPS, Change, Name, SECRETS};
 use k8s_openapi::api::core::v1::{Pod, PodSpec, Volume};
 
 /// Whether the pod references the changed object in its environment, volumes or image pull secrets.
@@ -51,6 +51,11 @@ pub fn api_references(spec: &PodSpec) -> impl Iterator<Item = String> {
     let devices = spec.resource_claims.iter().flatten().map(|claim| format!("resourceclaim {:?}", claim.name));
 
     account.chain(secrets).chain(config_maps).chain(claims).chain(devices)
+}
+
+/// The resource and name of each Secret and ConfigMap in the pod's environment and volumes.
+pub(super) fn mounted_objects(spec: &PodSpec) -> impl Iterator<Item = (&'static str, &str)> {
+    secrets(spec).map(|name| (SECRETS, name)).chain(config_maps(spec).map(|name| (CONFIG_MAPS, name)))
 }
 
 fn secrets(spec: &PodSpec) -> impl Iterator<Item = &str> {

@@ -2,9 +2,10 @@
 //!
 //! A pod without policies is open, so the policies in the cache show a pod's restrictions only while they are known to
 //! be complete. They are not after a start, because a file may be lost; nor during a full sync, which may come from
-//! restored masters; nor for an orphan, whose namespace's policies the masters need not send. In those cases a pod's
+//! restored masters; nor for an orphan, whose policies the restored masters may lack. In those cases a pod's
 //! record applies. It also exists for an open pod, so a missing record means "unknown", never "open".
 
+use super::intersection::{allows_everything, intersection};
 use super::{Name, ObjectCache};
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_api::isolation::{AllowRule, Isolation, Protocol};
@@ -29,16 +30,27 @@ impl Restrictions {
         Self { uid: uid(pod), ingress: Some(Vec::new()), egress: Some(Vec::new()), tenant_ingress: Some(Vec::new()) }
     }
 
-    /// Adds what `other` restricts and this does not. Rules are never added to a direction, because they would widen it.
+    /// Allows only what both allow. Nothing is ever opened, because `other` may be older than this.
     fn tightened_by(self, other: Self) -> Self {
-        let is_tenant = self.tenant_ingress.is_some();
+        let ingress = match (&self.ingress, &self.tenant_ingress, &other.ingress) {
+            // A policy replaces a tenant's default rules, which must go on applying.
+            (None, Some(default), Some(rules)) => (!allows_everything(rules)).then(|| intersection(default, rules)),
+            _ => tightened(self.ingress, other.ingress),
+        };
 
         Self {
             uid: self.uid,
-            ingress: if is_tenant { self.ingress } else { self.ingress.or(other.ingress) },
-            egress: self.egress.or(other.egress),
+            ingress,
+            egress: tightened(self.egress, other.egress),
             tenant_ingress: self.tenant_ingress.or(other.tenant_ingress),
         }
+    }
+}
+
+fn tightened(recorded: Option<Vec<AllowRule>>, current: Option<Vec<AllowRule>>) -> Option<Vec<AllowRule>> {
+    match (recorded, current) {
+        (Some(recorded), Some(current)) => Some(intersection(&recorded, &current)),
+        (recorded, current) => recorded.or(current),
     }
 }
 
@@ -70,6 +82,17 @@ impl ObjectCache {
     }
 
     pub(super) fn restrictions_of(&self, name: &Name, pod: &Pod) -> Restrictions {
+        let mut restrictions = self.known_restrictions(name, pod);
+
+        // A tenant is kept off the hosts by their addresses, so it would reach a host that the cache lacks.
+        if self.losses.nodes && restrictions.tenant_ingress.is_some() {
+            restrictions.egress = Some(Vec::new());
+        }
+
+        restrictions
+    }
+
+    fn known_restrictions(&self, name: &Name, pod: &Pod) -> Restrictions {
         if !self.follows_record(name) {
             return self.restrictions_by_policies(name, pod);
         }

@@ -1,6 +1,6 @@
 //! Applies the masters' puts and deletes to the cache, and reports what they changed.
 
-use super::{Change, Name, ObjectCache, SERVICE_LABEL, bound_claim};
+use super::{CONFIG_MAPS, Change, Name, ObjectCache, SECRETS, SERVICE_LABEL, bound_claim};
 use crate::pod::normalize_pod;
 use k8s_openapi::api::core::v1::{PersistentVolume, Pod};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
@@ -67,12 +67,14 @@ impl ObjectCache {
                 }
                 Vec::new()
             }
-            "secrets" => {
-                self.secrets.insert(key.clone(), decode(json)?);
+            SECRETS => {
+                let secret = self.decode_content(SECRETS, name, json)?;
+                self.secrets.insert(key.clone(), secret);
                 vec![Change::Secret(key)]
             }
-            "configmaps" => {
-                self.config_maps.insert(key.clone(), decode(json)?);
+            CONFIG_MAPS => {
+                let config_map = self.decode_content(CONFIG_MAPS, name, json)?;
+                self.config_maps.insert(key.clone(), config_map);
                 vec![Change::ConfigMap(key)]
             }
             TRUST_BUNDLES => {
@@ -201,8 +203,14 @@ impl ObjectCache {
                 self.namespace_uids.send_modify(|uids| drop(uids.remove(&name.1)));
                 Vec::new()
             }
-            "secrets" => self.secrets.remove(name).map(|_| Change::Secret(key())).into_iter().collect(),
-            "configmaps" => self.config_maps.remove(name).map(|_| Change::ConfigMap(key())).into_iter().collect(),
+            SECRETS => {
+                let existed = self.secrets.remove(name).is_some() | self.unreadable.remove(&(SECRETS, key()));
+                existed.then(|| Change::Secret(key())).into_iter().collect()
+            }
+            CONFIG_MAPS => {
+                let existed = self.config_maps.remove(name).is_some() | self.unreadable.remove(&(CONFIG_MAPS, key()));
+                existed.then(|| Change::ConfigMap(key())).into_iter().collect()
+            }
             TRUST_BUNDLES => self.trust_bundles.remove(&name.1).map(|_| Change::TrustBundle).into_iter().collect(),
             RUNTIME_CLASSES => {
                 self.runtime_classes.remove(&name.1);
@@ -253,6 +261,23 @@ impl ObjectCache {
             }
             _ => Vec::new(),
         }
+    }
+
+    /// Decodes a Secret or ConfigMap, and remembers whether that failed.
+    fn decode_content<T: serde::de::DeserializeOwned>(
+        &mut self,
+        resource: &'static str,
+        name: &Name,
+        json: &[u8],
+    ) -> Result<Arc<T>, serde_json::Error> {
+        let decoded = decode(json);
+        if decoded.is_ok() {
+            self.unreadable.remove(&(resource, name.clone()));
+        } else {
+            self.unreadable.insert((resource, name.clone()));
+        }
+
+        decoded
     }
 
     fn remove_slice(&mut self, name: &Name) -> Vec<Change> {

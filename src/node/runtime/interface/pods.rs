@@ -49,6 +49,9 @@ pub trait Pods: Send + Sync + 'static {
     /// processes. Otherwise it is omitted.
     async fn pods_named(&self, namespace: &str, name: &str) -> Result<Vec<PodStatus>, RuntimeError>;
 
+    /// The UIDs of the pods whose record is damaged. They are not listed, and can only be removed.
+    async fn damaged_pods(&self) -> Result<Vec<String>, RuntimeError>;
+
     async fn pod(&self, uid: &str) -> Result<PodStatus, RuntimeError>;
 
     /// Keeps containers' commands and environments, which may hold Secrets, off the disk. Those of existing containers
@@ -64,6 +67,9 @@ pub trait Pods: Send + Sync + 'static {
     /// The pod's directory on the host; the agent owns `volumes/` in it. It exists before [`Pods::create_pod`].
     /// [`Pods::remove_pod`] removes it, including any mounts inside.
     fn pod_dir(&self, uid: &str) -> PathBuf;
+
+    /// The parent of every [`Pods::pod_dir`], in which each is named by its pod's UID.
+    fn pods_dir(&self) -> PathBuf;
 
     /// Creates and starts a container and returns its ID.
     async fn start_container(&self, uid: &str, spec: &ContainerSpec) -> Result<String, RuntimeError>;

@@ -1,6 +1,8 @@
 //! Configuration and on-disk paths of an agent's pods.
 
+use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// Configuration of [`crate::LocalPods`]. Two agents can share a host if they differ in `state_dir`, `log_dir` and
 /// `cgroup_parent`.
@@ -21,6 +23,9 @@ pub struct PodsConfig {
     pub lease_page: PathBuf,
     /// The directory of `Localhost` seccomp profiles.
     pub seccomp_dir: PathBuf,
+    /// A socket that must stay open while any pod runs, also without the agent. Every supervisor keeps a descriptor of it,
+    /// which the next agent gets from [`crate::held_socket`].
+    pub held_socket: Option<Arc<OwnedFd>>,
 }
 
 impl PodsConfig {
@@ -32,6 +37,7 @@ impl PodsConfig {
             log_dir: state_dir.join("log"),
             seccomp_dir: state_dir.join("seccomp"),
             state_dir,
+            held_socket: None,
             cgroup_parent: cgroup_parent.into(),
             supervisor_exe: PathBuf::from("/proc/self/exe"),
             supervisor_args: vec![crate::supervisor::COMMAND.to_owned()],

@@ -234,6 +234,11 @@ impl Pods for LocalPods {
         crate::images::blocking(move || status::pods_named(&inner.config, &inner.hierarchies, &namespace, &name)).await
     }
 
+    async fn damaged_pods(&self) -> Result<Vec<String>, RuntimeError> {
+        let config = self.inner.config.clone();
+        crate::images::blocking(move || status::damaged_pods(&config)).await
+    }
+
     fn keep_specs_in_memory(&self) -> Result<(), RuntimeError> {
         spec_files::keep_in_memory(&self.inner)
     }
@@ -258,6 +263,10 @@ impl Pods for LocalPods {
         let directory = self.inner.config.pods().join(if is_safe_name(uid) { uid } else { ".invalid" });
         let _ = fs::create_dir_all(&directory);
         directory
+    }
+
+    fn pods_dir(&self) -> PathBuf {
+        self.inner.config.pods()
     }
 
     async fn start_container(&self, uid: &str, spec: &ContainerSpec) -> Result<String, RuntimeError> {

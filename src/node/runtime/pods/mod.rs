@@ -10,6 +10,7 @@ mod etc_files;
 mod events;
 mod exec;
 mod full_disk;
+mod held_socket;
 mod id_ranges;
 mod io;
 mod late_fencing;
@@ -41,6 +42,7 @@ mod users;
 
 pub use app_armor::has_app_armor;
 pub use config::PodsConfig;
+pub use held_socket::held_socket;
 pub(crate) use lease_page::LeasePage;
 pub use local::LocalPods;
 pub use purge::{discard_spilled_records, purge};

@@ -11,6 +11,7 @@ use crate::supervisor::protocol::{InitExit, ProcessId, Reply, Request};
 use raftsman_sys as sys;
 use raftsman_util::task;
 use std::collections::HashSet;
+use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
@@ -257,7 +258,8 @@ async fn forward_events(inner: &Weak<Inner>, uid: &str, paths: &PodPaths) {
     exits.sync(inner, uid, paths);
 
     let Ok(mut connection) = Client::connect(&paths.directory) else { return };
-    if connection.send(&Request::Subscribe, &[]).await.is_err() {
+    let Some(socket) = inner.upgrade().map(|inner| inner.config.held_socket.clone()) else { return };
+    if connection.send(&Request::Subscribe, socket.as_deref().map(OwnedFd::as_raw_fd).as_slice()).await.is_err() {
         return;
     }
     while let Ok(Some(reply)) = connection.receive().await {

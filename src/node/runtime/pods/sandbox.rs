@@ -118,8 +118,8 @@ pub(crate) fn spawn_supervisor(inner: &Inner, uid: &str) -> Result<(), RuntimeEr
 
     // Every pod has its own UTS namespace, so a missing pin means that the namespaces will be new.
     if !sys::is_mount_point(&paths.pins.join("uts")) {
-        record::write_volatile(&paths.sandbox_record(), &SandboxRecord { since: SystemTime::now() })
-            .map_err(io_error(&context))?;
+        let sandbox = SandboxRecord { since: SystemTime::now(), boot_id: record::boot_id() };
+        record::write_volatile(&paths.sandbox_record(), &sandbox).map_err(io_error(&context))?;
     }
 
     let boot = BootConfig {

@@ -17,7 +17,7 @@ use std::fs;
 use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use crate::pods::users::User;
 
@@ -43,9 +43,28 @@ impl PodRecord {
 }
 
 /// Records when a pod's namespaces were created (`root.json`).
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct SandboxRecord {
     pub since: SystemTime,
+    /// Empty in the records of release 0.2.0.
+    #[serde(default)]
+    pub boot_id: String,
+}
+
+impl SandboxRecord {
+    /// Dates a container of an earlier boot before the sandbox, even if the clock has gone back since. The agent tells by
+    /// these times whether an init container must run again, and whether a pod may start without masters.
+    fn order(&self, state: &mut ContainerState) {
+        if self.boot_id.is_empty() || state.boot_id.is_empty() || state.boot_id == self.boot_id {
+            return;
+        }
+
+        let before = self.since.checked_sub(Duration::from_secs(1)).unwrap_or(self.since);
+        let start = state.started_at.as_mut().or(state.exit.as_mut().map(|exit| &mut exit.finished_at));
+        if let Some(start) = start.filter(|start| **start >= self.since) {
+            *start = before;
+        }
+    }
 }
 
 /// Marks a pod that will never run again (`released`).
@@ -239,7 +258,12 @@ pub(crate) fn pod(config: &PodsConfig, uid: &str) -> Result<PodStatus, RuntimeEr
 
     let sandbox: Option<SandboxRecord> = read_intact(&paths.sandbox_record())?;
     let netns = (!record.spec.host_network).then(|| paths.pins.join("net"));
-    let containers = containers(&paths)?.iter().map(StoredContainer::status).collect();
+    let mut containers = containers(&paths)?;
+    if let Some(sandbox) = &sandbox {
+        containers.iter_mut().filter_map(|container| container.state.as_mut()).for_each(|state| sandbox.order(state));
+    }
+    let containers = containers.iter().map(StoredContainer::status).collect();
+
     // An unreadable record counts as not admitted.
     let fence = record.spec.fenced.then(|| FenceRecord::read(&paths.directory).unwrap_or_default().status);
     let addresses = record.addresses();
@@ -257,12 +281,20 @@ pub(crate) fn pods(config: &PodsConfig) -> Result<Vec<PodStatus>, RuntimeError> 
         match pod(config, &uid) {
             Ok(status) => statuses.push(status),
             Err(RuntimeError::NotFound(_)) => {}
-            Err(_) if matches!(read_intact::<PodRecord>(&config.pod(&uid).record()), Ok(None)) => {}
+            Err(_) if is_damaged(config, &uid) => {}
             Err(error) => return Err(error),
         }
     }
 
     Ok(statuses)
+}
+
+pub(crate) fn damaged_pods(config: &PodsConfig) -> Result<Vec<String>, RuntimeError> {
+    Ok(uids(config)?.into_iter().filter(|uid| is_damaged(config, uid)).collect())
+}
+
+fn is_damaged(config: &PodsConfig, uid: &str) -> bool {
+    matches!(read_intact::<PodRecord>(&config.pod(uid).record()), Ok(None))
 }
 
 /// See [`crate::interface::Pods::pods_named`].
@@ -308,6 +340,24 @@ mod tests {
 
     fn pod_paths(root: &Path) -> PodPaths {
         PodPaths { directory: root.to_owned(), pins: root.join("pins") }
+    }
+
+    #[test]
+    fn container_of_an_earlier_boot_precedes_the_sandbox_whatever_the_clock_did() {
+        let at = |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
+        let sandbox = SandboxRecord { since: at(100), boot_id: "now".to_owned() };
+
+        for (boot_id, started, expected) in
+            [("earlier", 500, 99), ("earlier", 50, 50), ("now", 500, 500), ("", 500, 500)]
+        {
+            let mut state = ContainerState {
+                boot_id: boot_id.to_owned(),
+                started_at: Some(at(started)),
+                ..never_started(0, String::new())
+            };
+            sandbox.order(&mut state);
+            assert_eq!(state.started_at, Some(at(expected)), "{boot_id}");
+        }
     }
 
     #[test]

@@ -10,8 +10,9 @@ use crate::cgroup::{self, Freezer, Hierarchies};
 use crate::interface::{FenceStatus, FencedVolume};
 use crate::pods::LeasePage;
 use crate::supervisor::protocol::{FENCE_FILE, FencingConfig, ProcessId};
+use crate::supervisor::record::Placement;
 use crate::supervisor::volume_fence::{self, VolumeFence};
-use crate::supervisor::{guard, log_error, record};
+use crate::supervisor::{guard, log_error, record, spill};
 use nix::sys::time::TimeSpec;
 use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFlags};
 use raftsman_sys::{self as sys, SharedPage};
@@ -103,6 +104,8 @@ pub(crate) struct Fence {
     volumes: VolumeFence,
     /// This process has started to shut down the volumes. A later supervisor repeats that, in case it failed.
     shutdown_started: bool,
+    /// Its record is not on the disk, where a supervisor of release 0.2.0 would look for it after a rollback.
+    is_spilled: bool,
 }
 
 impl Fence {
@@ -130,6 +133,7 @@ impl Fence {
             status,
             volumes,
             shutdown_started: false,
+            is_spilled: spill::location(&directory.join(FENCE_FILE)).exists(),
         };
 
         fence.enforce();
@@ -320,12 +324,25 @@ impl Fence {
         }
     }
 
-    fn write_record(&self) -> io::Result<()> {
-        let record = FenceRecord { boot_id: record::boot_id(), status: self.status, volumes: self.volumes.clone() };
-        record::write_or_spill(&self.directory.join(FENCE_FILE), &record).map(drop)
+    pub(crate) fn is_spilled(&self) -> bool {
+        self.is_spilled
     }
 
-    fn save(&self) {
+    /// Moves a spilled record to the disk, if that has room again.
+    pub(crate) fn write_back(&mut self) {
+        if self.is_spilled {
+            self.save();
+        }
+    }
+
+    fn write_record(&mut self) -> io::Result<()> {
+        let record = FenceRecord { boot_id: record::boot_id(), status: self.status, volumes: self.volumes.clone() };
+        self.is_spilled = record::write_or_spill(&self.directory.join(FENCE_FILE), &record)? == Placement::Spilled;
+
+        Ok(())
+    }
+
+    fn save(&mut self) {
         if let Err(error) = self.write_record() {
             log_error(&format!("{error}\n"));
         }

@@ -246,8 +246,11 @@ pub(crate) enum Request {
     },
     /// Resizes the terminal of the attached container.
     Resize { width: u16, height: u16 },
-    /// Subscribes to changes. Replies: [`Reply::Changed`] for each one.
+    /// Subscribes to changes. Replies: [`Reply::Changed`] for each one. A descriptor that comes with it, or the lack of
+    /// one, replaces the [held socket](crate::PodsConfig::held_socket).
     Subscribe,
+    /// Reply: [`Reply::Done`], with the held socket's descriptor if there is one.
+    HeldSocket,
     /// Reports the exit status of an adopted container that the agent has reaped.
     Reaped {
         process: ProcessId,

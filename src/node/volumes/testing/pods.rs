@@ -32,6 +32,8 @@ pub struct FakePods {
     pub panic_on_start: Mutex<Option<String>>,
     /// `pods_named` fails, as it does for an unreadable record.
     pub fail_name_lookups: Mutex<bool>,
+    /// The UIDs of the pods whose record is damaged.
+    pub damaged: Mutex<Vec<String>>,
     /// The UIDs passed to `pod`.
     pub polled: Mutex<Vec<String>>,
     pub lease: Mutex<FencingLease>,
@@ -56,6 +58,7 @@ impl FakePods {
             exec_gate: Default::default(),
             panic_on_start: Mutex::default(),
             fail_name_lookups: Mutex::default(),
+            damaged: Mutex::default(),
             polled: Mutex::default(),
             lease: Mutex::default(),
             node_usage: Mutex::default(),
@@ -106,6 +109,10 @@ impl Pods for FakePods {
         Ok(self.pods.lock().values().cloned().collect())
     }
 
+    async fn damaged_pods(&self) -> Result<Vec<String>, RuntimeError> {
+        Ok(self.damaged.lock().clone())
+    }
+
     async fn pods_named(&self, namespace: &str, name: &str) -> Result<Vec<PodStatus>, RuntimeError> {
         if *self.fail_name_lookups.lock() {
             return Err(RuntimeError::Transient("unreadable record".to_owned()));
@@ -116,6 +123,10 @@ impl Pods for FakePods {
     }
 
     async fn pod(&self, uid: &str) -> Result<PodStatus, RuntimeError> {
+        if self.damaged.lock().iter().any(|damaged| damaged == uid) {
+            return Err(RuntimeError::Invalid(format!("pod {uid}: its record is damaged")));
+        }
+
         self.polled.lock().push(uid.to_owned());
         self.pods.lock().get(uid).cloned().ok_or_else(|| RuntimeError::NotFound(format!("pod {uid}")))
     }
@@ -144,6 +155,10 @@ impl Pods for FakePods {
 
     fn pod_dir(&self, uid: &str) -> PathBuf {
         self.dir.path().join(uid)
+    }
+
+    fn pods_dir(&self) -> PathBuf {
+        self.dir.path().to_owned()
     }
 
     async fn start_container(&self, uid: &str, spec: &ContainerSpec) -> Result<String, RuntimeError> {
@@ -225,6 +240,7 @@ impl Pods for FakePods {
 
     async fn remove_pod(&self, uid: &str) -> Result<(), RuntimeError> {
         self.pods.lock().remove(uid);
+        self.damaged.lock().retain(|damaged| damaged != uid);
         Ok(())
     }
 

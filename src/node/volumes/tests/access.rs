@@ -5,6 +5,7 @@ use crate::credentials::IssuedCredentials;
 use crate::{resolve_mounts, set_up};
 use nix::sys::statvfs::{FsFlags, statvfs};
 use parking_lot::RwLock;
+use raftsman_api::orphans::{HOLDS_ANNOTATION, REMOVE_PODS_ANNOTATION};
 use raftsman_api::volumes::{DIRECTORY_CREATED, LOCAL_PATH};
 use raftsman_apimachinery::value::set;
 use raftsman_node_objects::cache::ObjectCache;
@@ -285,4 +286,59 @@ fn no_pod_starts_on_a_read_write_once_claim_that_an_orphan_holds() {
 
     std::fs::remove_dir_all(pod_dir("orphan")).unwrap();
     assert_eq!(start("new"), Ok(()));
+}
+
+#[test]
+fn no_pod_starts_on_a_network_volume_that_an_orphan_may_hold_on_another_node() {
+    let dir = tempfile::tempdir().unwrap();
+    let host = host(dir.path());
+    let claim = serde_json::from_value(binding()["claim"].take()).unwrap();
+    let volume = |source: Value| serde_json::from_value(json!({"metadata": {"name": "pv"}, "spec": source})).unwrap();
+    let network = volume(json!({"csi": {"driver": "disk.example.com", "volumeHandle": "1"}}));
+    let other = volume(json!({"csi": {"driver": "disk.example.com", "volumeHandle": "2"}}));
+    let local = volume(binding()["volume"]["spec"].take());
+
+    let first = RwLock::<ObjectCache>::default();
+    let first_pods = dir.path().join("n1");
+    put(&first, "pods", &json!({"metadata": {"namespace": "ns", "name": "orphan", "uid": "u"}}));
+    crate::holds::acquire(&host, &first_pods.join("u"), (&claim, &network), &first).unwrap();
+
+    let second = RwLock::<ObjectCache>::default();
+    let report = || {
+        let holds = host.find_holds(&first, "n1", &first_pods).unwrap().unwrap();
+        let annotations = json!({HOLDS_ANNOTATION: holds.annotation()});
+        put(&second, "nodes", &json!({"metadata": {"name": "n1", "annotations": annotations}}));
+    };
+    let start = |volume| {
+        let pods = tempfile::tempdir().unwrap();
+        let result = crate::holds::acquire(&host, &pods.path().join("new"), (&claim, volume), &second);
+        result.map_err(|error| error.to_string())
+    };
+
+    first.write().freshness.epoch = Some(0);
+    report();
+    assert_eq!(start(&network), Ok(()), "a pod that the API knows is left to attachment and fencing");
+
+    // A restore, which n2 learns of first.
+    second.write().freshness.last_epoch = 7;
+    assert!(start(&network).unwrap_err().contains("node n1 has not reported"));
+    assert_eq!(start(&local), Ok(()));
+
+    let orphan = ("ns".to_owned(), "orphan".to_owned());
+    first.write().freshness.epoch = Some(7);
+    first.write().freshness.orphaned_pods.insert(orphan.clone());
+    report();
+    assert!(start(&network).unwrap_err().contains("still uses it on node n1"));
+    assert_eq!(start(&other), Ok(()));
+
+    // The orphan is in its grace period.
+    first.write().freshness.orphaned_pods.clear();
+    first.write().delete("pods", &orphan);
+    put(&first, "nodes", &json!({"metadata": {"name": "n1", "annotations": {REMOVE_PODS_ANNOTATION: "u"}}}));
+    report();
+    assert!(start(&network).unwrap_err().contains("still uses it on node n1"));
+
+    std::fs::remove_dir_all(first_pods.join("u")).unwrap();
+    report();
+    assert_eq!(start(&network), Ok(()));
 }

@@ -80,3 +80,27 @@ async fn pod_gets_its_directory_only_after_the_previous_pod_of_its_name_has_stop
     fixture.wait_for_phase("restored", "Running").await;
     agent.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pod_with_a_damaged_record_is_removed_only_once_the_api_has_deleted_it() {
+    let mut bench = Fixture::new();
+    let master = bench.start_master().await;
+    put_nodes(&master);
+    bench.pods.damaged.lock().extend(["unknown", "wanted"].map(str::to_owned));
+    master.put("pods", "default", "wanted", pod("wanted", json!({})));
+    let agent = bench.start_agent(&[&master]);
+
+    let pods = Arc::clone(&bench.pods);
+    let remain = async |expected: &[&str]| {
+        while *pods.damaged.lock() != expected {
+            tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(super::TEST_TIMEOUT, remain(&["wanted"])).await.unwrap();
+
+    master.put("pods", "default", "wanted", super::deleting(pod("wanted", json!({}))));
+    bench.wait_for(|received| matches!(received, Received::Gone(uid) if uid == "wanted").then_some(())).await;
+    assert!(pods.damaged.lock().is_empty());
+
+    agent.stop().await;
+}

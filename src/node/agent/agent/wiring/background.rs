@@ -126,6 +126,7 @@ impl Wiring {
         let directories = DirectoryReconciler {
             node: self.config.name.clone(),
             volumes: Arc::clone(&self.volumes),
+            pods_dir: self.deps.pods.pods_dir(),
             cache: Arc::clone(&self.cache),
             outbox: Arc::clone(&client.outbox),
             events: self.events.clone(),

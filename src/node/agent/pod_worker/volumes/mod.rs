@@ -109,10 +109,10 @@ impl Volumes {
         let is_finished = !containers.is_empty() && have_exited && has_terminal_phase();
 
         let mut finished = self.host.directories.finished_pods.lock();
-        if is_finished {
-            finished.insert(self.handle.uid.clone());
-        } else {
-            finished.remove(&self.handle.uid);
+        let is_news =
+            if is_finished { finished.insert(self.handle.uid.clone()) } else { finished.remove(&self.handle.uid) };
+        if is_news {
+            self.host.directories.wake();
         }
     }
 
@@ -133,6 +133,8 @@ impl Volumes {
         // The volumes come first in a pod's start, so this holds back all of it.
         let is_unknown = !self.cache.read().knows_restrictions(pod);
         let awaited = is_unknown.then(|| "waiting for a master to send the pod's network policies".to_owned());
+        let unreadable = self.cache.read().unreadable_reference(pod);
+        let awaited = awaited.or(unreadable.map(|object| format!("waiting for a master to send {object} again")));
         let awaited = awaited.or_else(|| volumes::waiting_for(pod, &self.cache.read()));
         let awaited = awaited.or_else(|| fencing.grant_blocker(state, pod, observed));
         if let Some(reason) = awaited.or_else(|| devices.blocker(pod, observed)) {

@@ -4,8 +4,10 @@ use super::desired::{object, open, welcome};
 use crate::stream::DesiredState;
 use parking_lot::RwLock;
 use raftsman_api::isolation::{POLICIES, TENANT_POLICY};
+use raftsman_config::Role;
 use raftsman_network::interface::policy::Isolation;
 use raftsman_node_objects::cache::{ObjectCache, PolicyTracker, is_tenant_pod};
+use raftsman_pki::{HostIdentity, REVOCATIONS};
 use raftsman_proto::v1::{Put, Synced};
 use serde_json::{Value, json};
 use std::fs;
@@ -109,6 +111,101 @@ async fn an_orphan_stays_a_tenant_and_can_only_gain_restrictions() {
 
     let objects = objects.read();
     assert!(is_tenant_pod(objects.pods().next().unwrap().1, &objects));
+}
+
+#[tokio::test]
+async fn a_later_policy_closes_an_orphan() {
+    let tenant = object(POLICIES, "ns", TENANT_POLICY, json!({"defaultIngress": [{}]}));
+
+    for before in [allow_ingress(), tenant] {
+        let dir = tempfile::tempdir().unwrap();
+        let (mut desired, objects, _events) = open(dir.path());
+        full_sync(&mut desired, 0, 50, vec![before.clone(), pod("web")]);
+        full_sync(&mut desired, 7, 1000, vec![before]);
+        assert_ne!(isolation(&objects, "web").ingress, Some(Vec::new()));
+
+        desired.put(deny_ingress());
+        desired.synced(&Synced { revision: 1001 });
+        assert_eq!(isolation(&objects, "web").ingress, Some(Vec::new()));
+    }
+}
+
+#[tokio::test]
+async fn a_lost_or_outdated_revocation_admits_no_host_until_the_next_sync() {
+    const FILE: &str = "raftsman.io~revocations/_/node.revoked";
+    let lose: fn(&Path) = |dir| fs::remove_file(dir.join(FILE)).unwrap();
+    let revert: fn(&Path) = |dir| fs::write(dir.join(FILE), r#"{"issuedUntil": 1}"#).unwrap();
+    let lose_all: fn(&Path) = |dir| fs::remove_dir_all(dir).unwrap();
+
+    let revocation = || vec![object(REVOCATIONS, "", "node.revoked", json!({"issuedUntil": 9}))];
+    let admitted = |objects: &RwLock<ObjectCache>| {
+        ["revoked", "other"].map(|name| {
+            let host = HostIdentity { name: name.to_owned(), roles: vec![Role::Node], issued_at: 5, addresses: vec![] };
+            objects.read().check_host(&host, Role::Node).is_ok()
+        })
+    };
+
+    for damage in [lose, revert, lose_all] {
+        let dir = tempfile::tempdir().unwrap();
+        let (mut desired, ..) = open(dir.path());
+        full_sync(&mut desired, 0, 50, revocation());
+        desired.flush().await;
+        assert_eq!(admitted(&open(dir.path()).1), [false, true], "an intact cache needs no master");
+
+        damage(dir.path());
+        let (mut desired, objects, _events) = open(dir.path());
+        assert_eq!(admitted(&objects), [false, false]);
+
+        full_sync(&mut desired, 0, 60, revocation());
+        assert_eq!(admitted(&objects), [false, true]);
+    }
+}
+
+#[tokio::test]
+async fn a_lost_node_closes_the_egress_of_tenants_until_the_next_sync() {
+    let dir = tempfile::tempdir().unwrap();
+    let tenant = object(POLICIES, "ns", TENANT_POLICY, json!({"defaultIngress": []}));
+    let all = vec![tenant, pod("web"), object("nodes", "", "n2", json!({"metadata": {"name": "n2"}}))];
+    let (mut desired, ..) = open(dir.path());
+    full_sync(&mut desired, 0, 50, all.clone());
+    desired.flush().await;
+    assert_eq!(isolation(&open(dir.path()).1, "web").egress, None);
+
+    fs::remove_file(dir.path().join("nodes/_/n2")).unwrap();
+    let (mut desired, objects, _events) = open(dir.path());
+    assert_eq!(isolation(&objects, "web").egress, Some(Vec::new()));
+
+    full_sync(&mut desired, 0, 60, all);
+    assert_eq!(isolation(&objects, "web").egress, None);
+}
+
+#[tokio::test]
+async fn an_optional_secret_that_cannot_be_decrypted_is_not_absent() {
+    let volume = json!({"name": "v", "secret": {"secretName": "s", "optional": true}});
+    let metadata = json!({"namespace": "ns", "name": "web", "uid": "web"});
+    let pod =
+        object("pods", "ns", "web", json!({"metadata": metadata, "spec": {"containers": [], "volumes": [volume]}}));
+    let secret = object("secrets", "ns", "s", json!({"metadata": {"name": "s"}}));
+    let awaited = |objects: &RwLock<ObjectCache>| {
+        let objects = objects.read();
+        objects.pods().find_map(|(_, pod)| objects.unreadable_reference(pod))
+    };
+
+    // The masters still have it, or it was deleted meanwhile.
+    for later in [vec![pod.clone(), secret.clone()], vec![pod.clone()]] {
+        let dir = tempfile::tempdir().unwrap();
+        let (mut desired, ..) = open(dir.path());
+        desired.cache.set_cluster_level(5);
+        full_sync(&mut desired, 0, 50, vec![pod.clone(), secret.clone()]);
+        desired.flush().await;
+
+        // This cache's key ended with the previous one.
+        let (mut desired, objects, _events) = open(dir.path());
+        assert_eq!(awaited(&objects).as_deref(), Some(r#"secret "s""#));
+
+        full_sync(&mut desired, 0, 60, later);
+        assert_eq!(awaited(&objects), None);
+    }
 }
 
 #[tokio::test]

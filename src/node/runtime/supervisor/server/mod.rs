@@ -126,6 +126,8 @@ pub(crate) struct Server {
     spilled: BTreeSet<String>,
     adoptions: PendingAdoptions,
     fence: Option<Fence>,
+    /// See [`crate::PodsConfig::held_socket`].
+    held_socket: Option<std::os::fd::OwnedFd>,
     processes: SupervisorProcesses,
     /// When host shutdown began.
     shutdown_since: Option<Instant>,
@@ -192,6 +194,7 @@ impl Server {
             spilled: BTreeSet::new(),
             adoptions,
             fence,
+            held_socket: None,
             processes,
             shutdown_since: None,
             termination_grace: boot.termination_grace,
@@ -213,6 +216,7 @@ impl Server {
                 self.notify_subscribers();
             }
             self.clean_up(&mut buffer);
+            self.fence.iter_mut().for_each(Fence::write_back);
             self.advance_shutdown();
         }
 

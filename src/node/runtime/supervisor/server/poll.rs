@@ -129,6 +129,7 @@ impl Server {
     fn poll_timeout(&self) -> PollTimeout {
         let needs_tick = self.shutdown_since.is_some()
             || !self.adoptions.is_empty()
+            || self.fence.as_ref().is_some_and(|fence| fence.is_spilled())
             || self.containers.values().any(|container| container.exit.is_some() || container.has_stalled_output());
 
         if needs_tick { PollTimeout::try_from(TICK_INTERVAL).unwrap_or(PollTimeout::ZERO) } else { PollTimeout::NONE }

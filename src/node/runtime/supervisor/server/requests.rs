@@ -32,8 +32,15 @@ impl Server {
             Request::Subscribe => {
                 if let Some(connection) = self.connections.get_mut(&id) {
                     connection.role = Role::Subscriber;
+                    self.held_socket = connection.inbox.take_fd();
                 }
                 Ok(Reply::Done)
+            }
+            Request::HeldSocket => {
+                if let Some(connection) = self.connections.get_mut(&id) {
+                    connection.reply(&Reply::Done, self.held_socket.as_ref().map(OwnedFd::as_raw_fd).as_slice());
+                }
+                return;
             }
             Request::Reaped { process, code, signal } => {
                 let adopted = self.containers.values_mut().find(|candidate| candidate.process() == Some(process));

@@ -1,5 +1,6 @@
 //! Containers end, and pods are released and removed, on a disk without free blocks or inodes.
 
+use crate::fence::{LONG_TTL, fenced, lease, wait_until};
 use crate::kit::{TestHost, pod, wait_for_exit};
 use crate::pods::common::{exec_output, exec_request, leftovers, supervisor_pid};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
@@ -154,4 +155,23 @@ async fn exit_is_noticed_when_the_supervisor_does_not_spill_it() {
 
     let exit = wait_for_exit(&pods, "a", "main").await;
     assert!(exit.code == 137 && exit.message.contains("disk was full"), "{exit:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn spilled_fence_record_returns_to_the_disk_when_there_is_room() {
+    let disk = SmallDisk::new();
+    let machine = TestHost::at(disk.path()).await;
+    let pods = machine.agent().await;
+    pods.create_pod(&fenced("a")).await.unwrap();
+    pods.set_lease(lease(1, LONG_TTL));
+
+    let record = pods.pod_dir("a").join("fence.json");
+    let is_on_disk = || fs::read_to_string(&record).is_ok_and(|json| json.contains(r#""epoch":1"#));
+
+    disk.fill_blocks();
+    assert!(pods.admit_pod("a", 1).await.unwrap());
+    assert!(!is_on_disk());
+
+    fs::remove_file(disk.path().join("ballast")).unwrap();
+    wait_until(is_on_disk).await;
 }

@@ -190,3 +190,50 @@ async fn supervisors_are_forked_by_nursery_which_is_replaced_if_killed() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn supervisors_hold_a_socket_between_agents_until_one_brings_none() {
+    use std::io::{Read as _, Write as _};
+    use std::os::unix::net::UnixStream;
+
+    let machine = TestHost::new().await;
+    let (held, mut peer) = UnixStream::pair().unwrap();
+    let config =
+        raftsman_runtime::PodsConfig { held_socket: Some(std::sync::Arc::new(held.into())), ..machine.config.clone() };
+    let pods = raftsman_runtime::LocalPods::new(config, machine.images.clone()).await.unwrap();
+    pods.create_pod(&pod("a")).await.unwrap();
+    while raftsman_runtime::held_socket(&machine.config).await.is_none() {
+        tokio::task::yield_now().await;
+    }
+    drop(pods);
+
+    let inherited = raftsman_runtime::held_socket(&machine.config).await.unwrap();
+    UnixStream::from(inherited).write_all(b"x").unwrap();
+
+    // As after a rollback. The read ends when the last descriptor is closed.
+    let _pods = machine.agent().await;
+    let read = move || {
+        let mut text = String::new();
+        peer.set_read_timeout(Some(std::time::Duration::from_secs(60))).unwrap();
+        peer.read_to_string(&mut text).map(|_| text)
+    };
+    assert_eq!(tokio::task::spawn_blocking(read).await.unwrap().unwrap(), "x");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn running_pod_with_a_damaged_record_is_named_and_can_be_removed() {
+    let machine = TestHost::new().await;
+    let pods = machine.agent().await;
+    for uid in ["damaged", "intact"] {
+        pods.create_pod(&pod(uid)).await.unwrap();
+        pods.start_container(uid, &machine.shell("main", "sleep 1000")).await.unwrap();
+    }
+
+    std::fs::write(pods.pod_dir("damaged").join("pod.json"), "{").unwrap();
+    assert_eq!(pods.damaged_pods().await.unwrap(), ["damaged"]);
+
+    for uid in ["damaged", "intact"] {
+        pods.remove_pod(uid).await.unwrap();
+    }
+    assert_eq!(crate::pods::common::leftovers(&machine), [""; 0]);
+}

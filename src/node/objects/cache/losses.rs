@@ -1,0 +1,66 @@
+//! What the node's disk has lost of the cached objects. Until a master sends them again, their absence allows nothing.
+
+use super::references::mounted_objects;
+use super::{Change, Name, ObjectCache, is_tenant_pod};
+use k8s_openapi::api::core::v1::Pod;
+use raftsman_config::Role;
+use raftsman_pki::{HostIdentity, Rejection};
+
+/// The lists that may be incomplete.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Losses {
+    pub revocations: bool,
+    pub nodes: bool,
+}
+
+/// Why the node rejects another host's certificate.
+#[derive(Debug, thiserror::Error)]
+pub enum HostRejection {
+    #[error(transparent)]
+    Rejected(#[from] Rejection),
+    #[error("this node accepts no host until a master has sent it the list of revoked certificates")]
+    RevocationsUnknown,
+}
+
+impl ObjectCache {
+    /// Returns the change for the network, if there is one.
+    pub fn set_losses(&mut self, losses: Losses) -> Option<Change> {
+        let before = std::mem::replace(&mut self.losses, losses);
+        if before.nodes == losses.nodes {
+            return None;
+        }
+
+        let tenants = self.pods().filter(|(_, pod)| is_tenant_pod(pod, self));
+        let names: Vec<Name> = tenants.map(|(name, _)| name.clone()).collect();
+        names.iter().for_each(|name| self.network_policies.touch_pod(name));
+
+        (!names.is_empty()).then_some(Change::Policies)
+    }
+
+    /// Checks that a host's certificate currently grants the role.
+    ///
+    /// # Errors
+    ///
+    /// It does not, or it may have been revoked.
+    pub fn check_host(&self, host: &HostIdentity, role: Role) -> Result<(), HostRejection> {
+        if self.losses.revocations {
+            return Err(HostRejection::RevocationsUnknown);
+        }
+
+        Ok(self.revocations.check(host, role)?)
+    }
+
+    /// Describes a Secret or ConfigMap of the pod that exists, but that the node cannot read. The pod must wait for it even
+    /// if it is optional, or its volume would be emptied and its containers would start without it.
+    pub fn unreadable_reference(&self, pod: &Pod) -> Option<String> {
+        if self.unreadable.is_empty() {
+            return None;
+        }
+
+        let namespace = pod.metadata.namespace.clone().unwrap_or_default();
+        let (resource, name) = mounted_objects(pod.spec.as_ref()?)
+            .find(|(resource, name)| self.unreadable.contains(&(*resource, (namespace.clone(), (*name).to_owned()))))?;
+
+        Some(format!("{} {name:?}", resource.trim_end_matches('s')))
+    }
+}
