@@ -2,6 +2,7 @@
 
 use crate::plan::cache::{NamespacedName, ObjectCache, Objects, Settings};
 use crate::plan::gateway_api::RouteObject;
+use crate::plan::ingress::AMBIGUOUS;
 use crate::plan::memory::MemoryPool;
 use crate::plan::table::TableBuilder;
 use crate::plan::{Plan, Warning, filters};
@@ -37,6 +38,11 @@ pub fn ingress_warnings(ingresses: &[Value], classes: &[Value], namespaces: &[Va
     };
 
     Plan::new(&cache, &Settings::default(), jiff::Timestamp::UNIX_EPOCH).warnings
+}
+
+/// Whether the warning is about an `auth-url` that names no Service for certain, and no public server either.
+pub fn has_ambiguous_auth_url(warning: &Warning) -> bool {
+    warning.message.contains(AMBIGUOUS)
 }
 
 fn decode<T: DeserializeOwned>(objects: &[Value]) -> Objects<T> {

@@ -21,6 +21,8 @@ use std::sync::Arc;
 /// The namespaces whose served Ingresses have rules for each host.
 pub type HostNamespaces<'a> = BTreeMap<HostPattern, BTreeSet<&'a str>>;
 
+/// Part of the error about a name that has both meanings.
+pub const AMBIGUOUS: &str = "may be a Service or a public name";
 /// Variables that stand for the host of the client's request.
 const REQUEST_HOSTS: [&str; 3] = ["$host", "$http_host", "$best_http_host"];
 /// Changing these would let one request run into the next on a pooled connection.
@@ -130,6 +132,10 @@ fn server(url: &Url<'_>, scope: Scope<'_>, draft: &mut TableBuilder) -> Result<A
                 "this namespace has a rule for {host}, but does not own the host; name the server by its Service"
             ));
         }
+        // The owner of the public name would receive clients' credentials, and could admit anyone.
+        _ if url.tls && !url.host.ends_with('.') && ends_in_namespace(&host, scope.cache) => {
+            return Err(format!("{host} {AMBIGUOUS}: write NAME.NAMESPACE.svc, or a public name with a final dot"));
+        }
         [only] => Some(ServedHost { namespace: only.to_owned(), addresses: scope.addresses.to_vec() }),
         [] if !url.tls => {
             return Err(
@@ -181,6 +187,12 @@ fn ambiguous_service(host: &str) -> Option<NamespacedName> {
         [name, namespace] | [name, namespace, "svc", ..] => Some(NamespacedName::new(namespace, name)),
         _ => None,
     }
+}
+
+/// Whether the Service exists does not matter: its namespace could then block a public name, and its loss would open one.
+fn ends_in_namespace(host: &str, cache: &ObjectCache) -> bool {
+    ambiguous_service(host)
+        .is_some_and(|service| cache.namespaces.contains_key(&NamespacedName::new("", &service.namespace)))
 }
 
 /// Records the ambiguous names that select a Service when the gateway first runs, so that they keep doing so.

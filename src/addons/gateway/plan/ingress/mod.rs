@@ -13,7 +13,7 @@ pub mod secrets;
 mod traffic;
 
 pub use claims::claims;
-pub use external_auth::record_auth_services;
+pub use external_auth::{AMBIGUOUS, record_auth_services};
 
 use crate::plan::Warning;
 use crate::plan::cache::{NamespacedName, ObjectCache, Settings, created};

@@ -198,7 +198,7 @@ fn older_listener_set_does_not_displace_the_owner() {
 fn namespace_can_neither_take_nor_block_a_public_auth_url() {
     let from = json!({ "group": "networking.k8s.io", "kind": "Ingress", "namespace": "default" });
     let mut objects = vec![
-        annotated(owner(), "nginx.ingress.kubernetes.io/auth-url", "https://a.shop/check"),
+        annotated(owner(), "nginx.ingress.kubernetes.io/auth-url", "https://a.shop./check"),
         ingress("shop", "a.shop", "/"),
         object("Service", "shop", json!({ "ports": [{ "port": 443 }] })),
         object("ReferenceGrant", "shop", json!({ "from": [from], "to": [{ "group": "", "kind": "Service" }] })),

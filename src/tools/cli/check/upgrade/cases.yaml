@@ -432,6 +432,15 @@ cases:
   - { kind: Ingress, metadata: { namespace: a, name: limit, annotations: { nginx.ingress.kubernetes.io/limit-rps: many } }, spec: *plain }
   report: ["FINDING  Ingress a/path", "FINDING  Ingress a/rewrite"]
 
+- name: an auth-url that ends in a namespace
+  objects:
+  - { kind: Namespace, metadata: { name: dev } }
+  - { kind: IngressClass, metadata: { name: raftsman }, spec: { controller: raftsman.io/ingress } }
+  - kind: Ingress
+    metadata: { namespace: a, name: sso, annotations: { nginx.ingress.kubernetes.io/auth-url: "https://company.dev/" } }
+    spec: *plain
+  report: ["unknown  Ingress a/sso"]
+
 - name: nodes that cannot be probed
   objects:
   - { kind: Node, metadata: { name: home, annotations: &nat { raftsman.io/behind-nat: 203.0.113.1 } } }

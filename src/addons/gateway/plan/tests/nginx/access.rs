@@ -188,7 +188,11 @@ fn auth_url_selects_a_service_a_served_host_or_the_internet() {
     assert_eq!(server("http://sso.example.com/oauth2/auth", serving("b.com")), "denied");
 
     let granted = |url: &str| server(url, grant("networking.k8s.io", "Ingress"));
-    assert_eq!(server("https://web.shop:11", serving("b.com")), "web.shop:11");
+    for ambiguous in ["https://web.shop:11", "https://deleted.default", "https://web.shop.svc.example.com"] {
+        assert_eq!(server(ambiguous, serving("b.com")), "denied");
+    }
+    assert_eq!(server("https://web.shop.:11", serving("b.com")), "web.shop:11");
+    assert_eq!(server("https://web.com", serving("b.com")), "web.com:443");
     assert_eq!(granted("http://web.shop.svc.east.local:11"), "Service shop/web");
     assert_eq!(granted("http://web.default:2"), "Service default/web");
 

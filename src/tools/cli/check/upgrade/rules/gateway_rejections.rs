@@ -10,7 +10,7 @@ use crate::check::upgrade::snapshot::{Snapshot, Source};
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::At;
 use raftsman_gateway::plan::Warning;
-use raftsman_gateway::plan::rejections::{ingress_warnings, match_error};
+use raftsman_gateway::plan::rejections::{has_ambiguous_auth_url, ingress_warnings, match_error};
 use serde_json::Value;
 
 pub(super) const RULE: Rule =
@@ -42,6 +42,7 @@ const UNCHANGED_ERRORS: [&str; 7] = [
 const CORRECT_MATCH: &str = "Correct or remove the match before you update the gateway.";
 const CORRECT_SECTION: &str = "Correct the policy's `sectionName` before you update the gateway.";
 const CORRECT_PATH: &str = "Correct the path or the annotation before you update the gateway.";
+const CORRECT_URL: &str = "Write NAME.NAMESPACE.svc for a Service, or end a public name with a dot.";
 
 fn judge(snapshot: &Snapshot) -> Vec<Entry> {
     let mut entries = Vec::new();
@@ -114,7 +115,14 @@ fn judge_ingresses(snapshot: &Snapshot) -> Vec<Entry> {
         problem.about(format!("Ingress {}", warning.object))
     };
 
-    warnings.iter().filter(|warning| rejects_path(warning)).map(entry).collect()
+    let auth_entry = |warning: &Warning| {
+        Problem::unknown("it is rejected unless its auth-url selects a Service today", CORRECT_URL)
+            .about(format!("Ingress {}", warning.object))
+    };
+
+    let paths = warnings.iter().filter(|warning| rejects_path(warning)).map(entry);
+
+    paths.chain(warnings.iter().filter(|warning| has_ambiguous_auth_url(warning)).map(auth_entry)).collect()
 }
 
 fn rejects_path(warning: &Warning) -> bool {
