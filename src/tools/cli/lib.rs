@@ -4,6 +4,7 @@
 //! Kubeconfig handling, failover between masters and output formats belong in `client`, commands that only work on the
 //! cluster's own machine in `local`, and rules about objects in `resources`.
 
+pub mod access;
 pub mod apply;
 pub mod backup;
 pub mod check;
@@ -41,5 +42,6 @@ pub mod status;
 pub mod support;
 pub mod top;
 pub mod version;
+pub mod volume;
 
 pub use command::{Command, CompletionOptions, run};
