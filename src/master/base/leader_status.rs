@@ -1,6 +1,7 @@
 //! Health of the leader tasks, for `raftsman status` and metrics.
 
 use parking_lot::Mutex;
+use raftsman_api::problems::Problem;
 use raftsman_util::metrics::Registry;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,6 +9,8 @@ use tokio::time::Instant;
 
 /// Controllers that have not run for this long are reported; starting them takes less.
 const START_GRACE_PERIOD: Duration = Duration::from_secs(5);
+/// Every other master asks for these problems every few seconds.
+const MAX_PROBLEMS: usize = 200;
 
 /// A part of a master whose problems `raftsman status` shows.
 pub trait WarningSource: Send + Sync {
@@ -25,6 +28,7 @@ struct Inner {
     stopped: Option<Instant>,
     leading: bool,
     failures: BTreeMap<&'static str, Vec<String>>,
+    problems: BTreeMap<&'static str, Vec<Problem>>,
     /// Of tasks that run on followers too.
     member_failures: BTreeMap<&'static str, String>,
 }
@@ -47,6 +51,7 @@ impl LeaderStatus {
             inner.leading = leading;
             inner.stopped = leading.then(Instant::now);
             inner.failures.clear();
+            inner.problems.clear();
         }
     }
 
@@ -78,6 +83,23 @@ impl LeaderStatus {
             Some(failure) => failures.insert(task, failure),
             None => failures.remove(task),
         };
+    }
+
+    /// Replaces the problems that a leader's task has found. They join the cluster's list of problems.
+    pub fn set_problems(&self, task: &'static str, problems: Vec<Problem>) {
+        let mut inner = self.0.lock();
+        if inner.leading {
+            inner.problems.insert(task, problems);
+        }
+    }
+
+    /// The most urgent problems that the leader's tasks have found.
+    pub fn problems(&self) -> Vec<Problem> {
+        let inner = self.0.lock();
+        let mut problems: Vec<&Problem> = inner.problems.values().flatten().collect();
+        problems.sort_by(|a, b| a.rank().cmp(&b.rank()));
+
+        problems.into_iter().take(MAX_PROBLEMS).cloned().collect()
     }
 
     /// This master leads, and its scheduler and controllers do not run.

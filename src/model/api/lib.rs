@@ -29,6 +29,7 @@ pub mod orphans;
 pub mod placement;
 pub mod pod;
 mod pod_state;
+pub mod problems;
 pub mod propagation;
 pub mod references;
 pub mod release;
