@@ -3,6 +3,7 @@
 use clap::Args;
 use raftsman_cli::frozen;
 use raftsman_cli::images::{ImageCommand, run_on_nodes, run_on_store};
+use raftsman_cli::status::StatusFlags;
 use raftsman_client::kubeconfig::Target;
 use raftsman_local::command::{
     self as local, ClusterFlags, ClusterLocation, NameFlags, Selection, cluster_dir, preflight,
@@ -17,9 +18,8 @@ pub struct StatusOptions {
     which: NameFlags,
     #[command(flatten)]
     target: Target,
-    /// Output format: json
-    #[arg(short, long, value_name = "FORMAT", value_parser = ["json"])]
-    output: Option<String>,
+    #[command(flatten)]
+    flags: StatusFlags,
 }
 
 impl StatusOptions {
@@ -40,18 +40,17 @@ impl StatusOptions {
     }
 }
 
-/// Prints the status. Succeeds if the cluster is healthy.
+/// Prints the status. Succeeds if the cluster is known to have no problem.
 pub async fn status(options: &StatusOptions) -> anyhow::Result<ExitCode> {
     // Warn first, from the host's own files: pods are frozen precisely when no master responds.
     frozen::warn(Path::new(frozen::DEFAULT_CONFIG));
     raftsman_cli::data_dir::warn(Path::new(frozen::DEFAULT_CONFIG));
-    let json = options.output.is_some();
     match options.local_cluster()? {
         Some(location) if options.which.is_given() || preflight::require_root().is_ok() => {
-            local::status::run(&location, json).await
+            local::status::run(&location, &options.flags).await
         }
         // Users who cannot inspect processes get the masters' report.
-        _ => raftsman_cli::status::run(&options.target, json).await,
+        _ => raftsman_cli::status::run(&options.target, &options.flags).await,
     }
 }
 

@@ -9,6 +9,7 @@ const SHOWN: &[(&str, &str)] = &[
     ("", "cluster clusterId name roles address secondAddress dataDir pki.dir vip joined storeQuota levelAtMost"),
     ("", "nodeLabels.* imageDir logDir kubeletDir cgroupParent podPidsLimit staticPodPath insecureRegistries"),
     ("", "tenantsByDefault"),
+    ("alerts", "name type urlFile caFile excludeWorkloads"),
     ("masters", "name id address"),
     ("ports", "api peer node"),
     ("network", "podCidr nodePrefix serviceCidr dnsIp domain nodePorts upstreamDns backend"),

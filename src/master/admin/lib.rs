@@ -10,6 +10,7 @@ mod support;
 
 pub use certificates::{CaRotation, Certificates, CsrSigner, Problems, TokenKeyRotation};
 pub use members::{
-    ChangeForwarder, JoinHandler, MemberOperations, MemberStatus, MembershipService, fetch_keys, warn_while_isolated,
+    ChangeForwarder, JoinHandler, MemberOperations, MemberStatus, MemberSurvey, MembershipService, fetch_keys,
+    warn_while_isolated,
 };
 pub use support::SupportOperations;

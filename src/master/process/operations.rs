@@ -6,12 +6,14 @@ use raftsman_apiserver::{Operation, Operations};
 use raftsman_logs::search::Coordinator;
 use raftsman_master_admin::{MemberOperations, SupportOperations};
 use raftsman_master_federation::Federation;
+use raftsman_master_problems::ProblemMonitor;
 use raftsman_util::metrics::Registry;
 use raftsman_util::panic_guard;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
+#[derive(Default)]
 pub struct MasterOperations {
     /// Stops the process. Set only if a service manager will restart it.
     pub stop: Option<CancellationToken>,
@@ -22,12 +24,17 @@ pub struct MasterOperations {
     /// `None` if the cluster keeps no logs.
     pub log_search: Option<Arc<Coordinator>>,
     pub federation: Option<Arc<Federation>>,
+    pub problems: Option<Arc<ProblemMonitor>>,
 }
 
 #[async_trait::async_trait]
 impl Operations for MasterOperations {
     fn is_open(&self, path: &[&str]) -> bool {
         Federation::is_open(path) || self.members.as_ref().is_some_and(|members| members.is_open(path))
+    }
+
+    fn filters_by_user(&self, path: &[&str]) -> bool {
+        path == ["problems"]
     }
 
     fn moves_service(&self, method: &Method, path: &[&str]) -> bool {
@@ -46,6 +53,7 @@ impl Operations for MasterOperations {
         let mut text = [registry.encode(), raftsman_master_leader::metrics::render()].concat();
         text.extend(self.members.iter().map(Operations::metrics));
         text.extend(self.federation.iter().map(|federation| federation.metrics()));
+        text.extend(self.problems.iter().map(|problems| problems.metrics()));
         text
     }
 
@@ -55,6 +63,10 @@ impl Operations for MasterOperations {
             // POST, although nothing changes: writes below `/raftsman/` need an administrator's rights.
             ("POST", ["support", part @ ..]) => match &self.support {
                 Some(support) => Ok(support.part(part).await?.map(|body| (200, body))),
+                None => Ok(None),
+            },
+            ("GET", ["problems"]) => match self.problems.as_ref().zip(operation.user.as_ref()) {
+                Some((problems, user)) => Ok(Some((200, json!(problems.list(user).await)))),
                 None => Ok(None),
             },
             (_, ["federation", ..]) => match &self.federation {
@@ -100,8 +112,7 @@ mod tests {
     #[test]
     fn panics_are_counted_by_part() {
         panic_guard::catch("a part of the test", "", || assert!(always_false(), "as the test wants it"));
-        let text =
-            MasterOperations { stop: None, members: None, support: None, log_search: None, federation: None }.metrics();
+        let text = MasterOperations::default().metrics();
         assert!(text.contains("\nraftsman_panics_total{part=\"a part of the test\"} 1\n"), "{text}");
     }
 
@@ -111,20 +122,11 @@ mod tests {
 
     #[tokio::test]
     async fn restarts_only_under_a_service_manager() {
-        let error = MasterOperations { stop: None, members: None, support: None, log_search: None, federation: None }
-            .execute(restart())
-            .await
-            .unwrap_err();
+        let error = MasterOperations::default().execute(restart()).await.unwrap_err();
         assert!(error.message.contains("raftsman host restart"), "{}", error.message);
 
         let stop = CancellationToken::new();
-        let operations = MasterOperations {
-            stop: Some(stop.clone()),
-            members: None,
-            support: None,
-            log_search: None,
-            federation: None,
-        };
+        let operations = MasterOperations { stop: Some(stop.clone()), ..MasterOperations::default() };
 
         let get = Operation { method: "GET".parse().unwrap(), ..restart() };
         assert_eq!(operations.execute(get).await.unwrap(), None);

@@ -9,6 +9,12 @@ use std::fmt;
 /// Serves a [`ProblemList`] to any authenticated user, with the entries that the user may read.
 pub const PROBLEMS_PATH: &str = "/raftsman/v1/problems";
 
+/// Node annotation, written by the node: its data directory, while that is on a full disk.
+pub const FULL_DISK_ANNOTATION: &str = "raftsman.io/full-disk";
+
+/// A certificate that expires in fewer days than this gets a notice.
+pub const EXPIRY_NOTICE_DAYS: i64 = 30;
+
 /// Causes quote pods, nodes and webhooks, whose messages have any length.
 const MAX_TEXT_CHARS: usize = 1000;
 
@@ -211,6 +217,11 @@ pub struct ProblemList {
     /// How many entries did not fit. They are the least urgent.
     pub omitted: usize,
     pub problems: Vec<Problem>,
+}
+
+/// How long a certificate lasts, as the end of a sentence.
+pub fn describe_expiry(days_left: i64) -> String {
+    if days_left < 0 { "has expired".to_owned() } else { format!("expires in {days_left} days") }
 }
 
 #[cfg(test)]

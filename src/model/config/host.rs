@@ -247,6 +247,7 @@ impl HostConfig {
         problems.extend(self.scheduler.iter().flat_map(SchedulerConfig::validate));
         problems.extend(self.backup.iter().flat_map(BackupConfig::validate));
         problems.extend(self.encryption.validate());
+        problems.extend(crate::AlertReceiver::validate_all(&self.alerts));
         problems.extend(self.logs.iter().flat_map(LogsConfig::validate));
 
         problems

@@ -81,6 +81,7 @@ impl JoinResponse {
             encryption: config.encryption.clone(),
             tenants_by_default: config.tenants_by_default,
             store_quota: config.store_quota,
+            alerts: config.alerts.clone(),
             logs: config.logs.clone(),
         }
     }

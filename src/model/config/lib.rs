@@ -1,5 +1,6 @@
 //! The host configuration file (`raftsman serve --config FILE`), the cluster file, and the settings that they share.
 
+mod alerts;
 mod audit;
 pub mod audit_policy;
 mod authentication;
@@ -28,6 +29,7 @@ mod settings;
 mod store_quota;
 mod timing;
 
+pub use alerts::{AlertReceiver, AlertReceiverKind};
 pub use audit::{AuditConfig, AuditLogConfig, AuditWebhookConfig};
 pub use authentication::{
     AnonymousCondition, AnonymousConfig, AuthenticationConfig, Claim, ClaimMappings, ClaimRule, ExtraMapping,

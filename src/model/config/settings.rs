@@ -46,6 +46,9 @@ macro_rules! with_cluster_settings {
             /// Masters only: new namespaces are tenants unless their label says otherwise.
             #[serde(default, skip_serializing_if = "std::ops::Not::not")]
             pub tenants_by_default: bool,
+            /// Masters only: who is told about problems.
+            #[serde(default, skip_serializing_if = "Vec::is_empty")]
+            pub alerts: Vec<crate::AlertReceiver>,
             /// Retention and shipping of logs, which are kept by default.
             #[serde(default, skip_serializing_if = "Option::is_none")]
             pub logs: Option<crate::LogsConfig>,

@@ -43,6 +43,11 @@ pub fn named_files(config: &HostConfig) -> Vec<NamedFile> {
         }
     }
 
+    for receiver in &config.alerts {
+        add("alerts.urlFile", receiver.url_file.as_ref(), Usage::Read);
+        add("alerts.caFile", receiver.ca_file.as_ref(), Usage::Pem);
+    }
+
     add("network.addressHook", config.network.address_hook.as_ref(), Usage::Execute);
     if let Some(cloud) = &config.network.cloud {
         add("network.cloud.exec", cloud.exec.as_ref(), Usage::Execute);

@@ -47,6 +47,11 @@ pub trait Operations: Send + Sync + 'static {
     /// Whether this path is served without authentication. All other paths require authorization.
     fn is_open(&self, path: &[&str]) -> bool;
 
+    /// Whether every user may request this path, because the operation returns only what its user may read.
+    fn filters_by_user(&self, _path: &[&str]) -> bool {
+        false
+    }
+
     /// Whether this operation may move the service to another master. If so, the move must not wait for the response.
     fn moves_service(&self, method: &Method, path: &[&str]) -> bool;
 
@@ -148,7 +153,9 @@ where
             seat = Some(handler.acquire_seat(user, &head).await.1?);
             let verb = head.method.as_str().to_lowercase();
             let path = head.uri.path().to_owned();
-            handler.authorize(user, &Attributes { verb, path, ..Attributes::default() })?;
+            if user.is_anonymous() || !handler.operations.filters_by_user(&segments) {
+                handler.authorize(user, &Attributes { verb, path, ..Attributes::default() })?;
+            }
             BodyLimits::USER
         }
         None => {

@@ -193,7 +193,7 @@ impl CaRotation {
     }
 
     /// Advice on an unfinished rotation or a recent extension, for `raftsman status`.
-    pub(crate) async fn notice(&self) -> Option<String> {
+    pub async fn notice(&self) -> Option<String> {
         let view = self.certificates.store.view();
         let bundle = self.certificates.own_bundle().ok()?;
         let position = bundle.position();

@@ -29,5 +29,5 @@ pub use join::JoinHandler;
 pub use keys::{fetch_keys, request_keys};
 pub use operations::MemberOperations;
 pub use service::MembershipService;
-pub use status::MemberStatus;
+pub use status::{MemberStatus, MemberSurvey};
 pub use unreachable::warn_while_isolated;

@@ -5,6 +5,7 @@ use crate::members::keys::has_keys;
 use crate::members::service::request_with_timeout;
 use crate::members::unreachable::describe_cause;
 use futures::future::join_all;
+use raftsman_api::problems::Problem;
 use raftsman_apiserver::write::Api;
 use raftsman_master_backups::BackupStatus;
 use raftsman_master_base::{LeaderStatus, Peers, WarningSource};
@@ -49,6 +50,14 @@ pub(crate) enum TransportError {
     Failed(#[source] tonic::Status),
     #[error("no response within {} s", DESCRIBE_TIMEOUT.as_secs())]
     TimedOut,
+}
+
+/// What all masters report.
+pub struct MemberSurvey {
+    /// The body of `/raftsman/v1/members`.
+    pub members: Value,
+    /// What the leader's tasks have found.
+    pub task_problems: Vec<Problem>,
 }
 
 /// The sources of member status.
@@ -103,6 +112,7 @@ impl MemberStatus {
             token_keys: self.api.token_key_ids(),
             controllers_down: self.leader_status.controllers_down(),
             backups: serde_json::to_vec(&self.backups.ages()).unwrap_or_default().into(),
+            problems: serde_json::to_vec(&self.leader_status.problems()).unwrap_or_default().into(),
         }
     }
 
@@ -154,6 +164,11 @@ impl MemberStatus {
         // A linearizable read catches up with acknowledged changes; without quorum, local state is used.
         let _ = tokio::time::timeout(DESCRIBE_TIMEOUT, self.store.read()).await;
 
+        self.survey().await.members
+    }
+
+    /// Asks the members that this master knows. Takes at most a second.
+    pub async fn survey(&self) -> MemberSurvey {
         let own = self.store.status();
         let members = self.store.members().borrow().clone();
         let view = self.store.view();
@@ -224,10 +239,15 @@ impl MemberStatus {
         let change = change.map(|change| json!({ "why": change.why, "agoMillis": change.ago_ms }));
         // A master whose Raft has not started knows no members, not even itself.
         let waiting = rows.is_empty().then(|| self.store.health().borrow().reason.clone());
-        json!({
+        let members = json!({
             "leader": leader, "term": term, "leaderChange": change, "members": rows, "store": self.quota.usage(),
             "waiting": waiting,
-        })
+        });
+
+        // The field is empty in the response of a 0.2.0 master.
+        let reported =
+            response.iter().flatten().map(|response| serde_json::from_slice::<Vec<Problem>>(&response.problems));
+        MemberSurvey { members, task_problems: reported.flatten().flatten().collect() }
     }
 }
 

@@ -10,6 +10,7 @@ use raftsman_master_admin::{
     CaRotation, ChangeForwarder, JoinHandler, MemberOperations, MemberStatus, TokenKeyRotation,
 };
 use raftsman_master_logs::search_coordinator;
+use raftsman_master_problems::ProblemMonitor;
 use raftsman_util::panic_guard::restart_on_panic;
 use raftsman_util::task::SpawnBoxed;
 use std::net::SocketAddr;
@@ -50,12 +51,13 @@ impl ServerFactory {
         master: &Master,
         rotations: &KeyRotations,
         member_status: Arc<MemberStatus>,
+        problems: Arc<ProblemMonitor>,
     ) -> Result<Self, MasterError> {
         let factory = Self {
             api: master.api.clone(),
             tls: master.certificates.server_tls.clone(),
             nodes: master.nodes.clone(),
-            operations: Arc::new(operations(master, rotations, member_status)),
+            operations: Arc::new(operations(master, rotations, member_status, problems)),
             address: SocketAddr::new(master.config.address, master.config.ports.api).to_string(),
             backup: master.backup_source(),
         };
@@ -103,7 +105,12 @@ impl ServerFactory {
     }
 }
 
-fn operations(master: &Master, rotations: &KeyRotations, member_status: Arc<MemberStatus>) -> MasterOperations {
+fn operations(
+    master: &Master,
+    rotations: &KeyRotations,
+    member_status: Arc<MemberStatus>,
+    problems: Arc<ProblemMonitor>,
+) -> MasterOperations {
     let forwarder = ChangeForwarder { store: master.store.clone(), peers: master.peers.clone() };
     let members = MemberOperations {
         joins: JoinHandler { api: master.api.clone(), forwarder, member_status, config: master.config.clone() },
@@ -118,6 +125,7 @@ fn operations(master: &Master, rotations: &KeyRotations, member_status: Arc<Memb
         support: Some(master.support.clone()),
         log_search: search_coordinator(&master.config, &master.credentials, &master.store, &master.nodes),
         federation: Some(master.federation.clone()),
+        problems: Some(problems),
     }
 }
 

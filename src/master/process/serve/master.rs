@@ -7,12 +7,13 @@ use raftsman_apiserver::write::Api;
 use raftsman_apiserver::{ApiConfig, Auditor, BackupSource, ConnectedClients, HttpWebhookClient, NodeClients};
 use raftsman_config::HostConfig;
 use raftsman_logs::host::HostLogs;
-use raftsman_master_admin::{Certificates, MemberStatus, SupportOperations};
+use raftsman_master_admin::{CaRotation, Certificates, MemberStatus, SupportOperations};
 use raftsman_master_backups::{BackupStatus, ScheduledBackups};
 use raftsman_master_base::{LeaderStatus, Peers};
 use raftsman_master_federation::Federation;
 use raftsman_master_leader::Scheduling;
 use raftsman_master_nodes::{LeaderMemory, LineageCheck, Router, TunnelBroker};
+use raftsman_master_problems::{MasterSurveyor, ProblemMonitor};
 use raftsman_master_quota::{Monitor, QuotaStore};
 use raftsman_pki::{HostCredentials, PkiDirectory};
 use raftsman_store::RaftStore;
@@ -135,6 +136,11 @@ impl Master {
     pub fn scheduled_backups(&self) -> ScheduledBackups {
         let source = self.backup_source();
         ScheduledBackups::new(&self.config, source, self.store.clone(), self.monitor.limits, self.leader_status.clone())
+    }
+
+    pub fn problem_monitor(&self, members: Arc<MemberStatus>, ca: Arc<CaRotation>) -> Arc<ProblemMonitor> {
+        let surveyor = Box::new(MasterSurveyor { members, ca });
+        Arc::new(ProblemMonitor::new(&self.config.name, self.api.clone(), surveyor))
     }
 
     pub fn member_status(&self, backups: Arc<BackupStatus>) -> Arc<MemberStatus> {

@@ -73,7 +73,8 @@ async fn serve(
 
     // Clients.
     let rotations = KeyRotations::new(&master, member_status.clone());
-    let server_factory = Arc::new(ServerFactory::new(&master, &rotations, member_status)?);
+    let problems = master.problem_monitor(member_status.clone(), rotations.ca.clone());
+    let server_factory = Arc::new(ServerFactory::new(&master, &rotations, member_status, problems.clone())?);
     let api_shutdown = CancellationToken::new();
     let api_servers = server_factory.spawn_servers(listeners.api, &api_shutdown);
     let vip = match listeners.vip {
@@ -86,8 +87,10 @@ async fn serve(
 
     let backup_tasks = backups.spawn();
     let log_tasks = master.spawn_log_tasks();
+    let problem_tasks = problems.spawn(&master.config, master.leader_status.clone());
 
     let mut running = Running {
+        problem_tasks,
         log_tasks,
         backup_tasks,
         vip,

@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 /// A master's servers and tasks, the last one started first: fields are dropped in this order.
 pub struct Running {
+    pub problem_tasks: JoinSet<()>,
     pub log_tasks: JoinSet<()>,
     pub backup_tasks: JoinSet<()>,
     pub vip: VipTasks,
@@ -66,6 +67,7 @@ impl Running {
     /// Hands over the leadership, then the virtual IP, finishes the requests in flight, and stops the store last.
     pub async fn shut_down(mut self, master: &Master) {
         master.shutdown.cancel();
+        drop(self.problem_tasks);
         drop(self.backup_tasks);
         drop(self.isolation_warnings);
 

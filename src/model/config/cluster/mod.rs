@@ -362,6 +362,7 @@ impl ClusterFile {
             level_at_most: None,
             tenants_by_default: self.tenants_by_default && host.roles.contains(&Role::Master),
             store_quota: self.store_quota.filter(|_| host.roles.contains(&Role::Master)),
+            alerts: if host.roles.contains(&Role::Master) { self.alerts.clone() } else { Vec::new() },
             logs: self.logs.clone(),
             node_labels: host.labels.clone(),
             taints: host.taints.clone(),

@@ -1,6 +1,7 @@
 //! Builds the Node object and reports it, like the kubelet's node status setters.
 
 mod csi_node;
+mod full_disk;
 mod log_sinks;
 mod network;
 mod node;

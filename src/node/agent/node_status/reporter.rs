@@ -1,6 +1,7 @@
 //! The task that reports the Node object to the masters.
 
 use super::StatusTrigger;
+use super::full_disk::FullDiskReport;
 use super::log_sinks::LogSinkReport;
 use super::network::NetworkReport;
 use super::node::{build_node, is_up_to_date};
@@ -73,6 +74,7 @@ impl StatusReporter {
 
         network.start();
         let mut log_sinks = LogSinkReport::new(&self.log_shipper);
+        let mut full_disk = FullDiskReport::new(&self.config.data_dir);
 
         loop {
             network.update_readiness();
@@ -93,6 +95,7 @@ impl StatusReporter {
             device_changes.mark_unchanged();
             self.devices.device_plugins.set_node_resources(&mut node);
             log_sinks.set_annotation(&mut node);
+            full_disk.set_annotation(&mut node);
             if *self.shutting_down.borrow_and_update() {
                 set_shutting_down(&mut node, Timestamp::now());
             }
@@ -113,6 +116,7 @@ impl StatusReporter {
                 Ok(()) = self.shutting_down.changed() => {}
                 Ok(()) = credentials.changed() => {}
                 () = log_sinks.changed() => {}
+                () = full_disk.changed() => {}
                 () = self.trigger.requested() => {}
                 () = tokio::time::sleep(delay) => if !is_stored { self.outbox.resend_node() },
             }

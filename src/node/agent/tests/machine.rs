@@ -189,6 +189,7 @@ fn config(dir: &Path, cgroup: &str, master: &FakeMaster) -> HostConfig {
         level_at_most: None,
         tenants_by_default: false,
         store_quota: None,
+        alerts: Vec::new(),
         logs: None,
         encryption: Default::default(),
         vip: None,

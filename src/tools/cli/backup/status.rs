@@ -3,12 +3,10 @@
 use raftsman_apimachinery::duration;
 use raftsman_client::member::{BackupAge, MemberRow};
 
-/// The age of each master's last good backup and of the last in S3, and a warning for each that is overdue. Empty if
-/// no master reports on backups.
+/// The age of each master's last good backup and of the last in S3. Empty if no master reports on backups.
 pub(crate) fn status_text<'a>(rows: impl Iterator<Item = &'a MemberRow>) -> String {
     let mut masters = Vec::new();
     let mut s3 = Vec::new();
-    let mut warnings = String::new();
 
     for row in rows {
         let (name, Some(backups)) = (&row.name, &row.backups) else { continue };
@@ -17,22 +15,16 @@ pub(crate) fn status_text<'a>(rows: impl Iterator<Item = &'a MemberRow>) -> Stri
         }
 
         for backup in backups {
-            let is_s3 = backup.destination == "s3";
-            if is_s3 {
+            if backup.destination == "s3" {
                 s3.push(format!("S3 {}", age(backup)));
             } else {
                 masters.push(format!("{name} {}", age(backup)));
-            }
-
-            if backup.overdue {
-                let what = if is_s3 { "the backup to S3" } else { "the scheduled backup" };
-                warnings.push_str(&format!("{name}: {what} is overdue; see this master's log\n"));
             }
         }
     }
 
     masters.append(&mut s3);
-    if masters.is_empty() { String::new() } else { format!("Backups: {}\n{warnings}", masters.join(", ")) }
+    if masters.is_empty() { String::new() } else { format!("Backups: {}\n", masters.join(", ")) }
 }
 
 fn age(backup: &BackupAge) -> String {
@@ -46,7 +38,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn shows_ages_and_warns_of_overdue_backups() {
+    fn shows_the_age_of_each_backup() {
         let rows: Vec<MemberRow> = serde_json::from_value(json!([
             { "name": "m1", "backups": [
                 { "destination": "local", "ageSeconds": 720 },
@@ -58,11 +50,7 @@ mod tests {
         ]))
         .unwrap();
 
-        assert_eq!(
-            status_text(rows.iter()),
-            "Backups: m1 12m ago, m2 none known, m3 disabled, S3 10h ago\n\
-             m1: the backup to S3 is overdue; see this master's log\n"
-        );
+        assert_eq!(status_text(rows.iter()), "Backups: m1 12m ago, m2 none known, m3 disabled, S3 10h ago\n");
         assert_eq!(status_text(rows[3..].iter()), "");
     }
 }

@@ -35,6 +35,7 @@ fn joined() -> JoinResponse {
         trusted_cas: "CA".into(),
         tenants_by_default: false,
         store_quota: None,
+        alerts: Vec::new(),
         logs: None,
         cluster: "c".into(),
         cluster_id: "c-1".into(),

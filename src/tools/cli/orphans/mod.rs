@@ -71,16 +71,8 @@ pub struct PodOptions {
 }
 
 /// The orphans reported in a Node's annotation.
-pub(crate) fn reported_by(node: &Value) -> Orphans {
+fn reported_by(node: &Value) -> Orphans {
     Orphans::parse(node["metadata"]["annotations"][REPORT_ANNOTATION].as_str())
-}
-
-/// The line that `raftsman status` prints about a node's orphans; empty if it has none.
-pub(crate) fn notice(node: &str, orphans: &Orphans) -> String {
-    if orphans.is_empty() {
-        return String::new();
-    }
-    format!("{node} keeps {} that the API does not know; see `raftsman orphans list`\n", orphans.summary())
 }
 
 fn full_name(pod: &OrphanedPod) -> String {

@@ -1,5 +1,4 @@
 use super::*;
-use crate::status::Nodes;
 use raftsman_client::connect::fake::{FakeCluster, FakeResponse, Server};
 
 fn node() -> Value {
@@ -45,8 +44,6 @@ n1     pod         shop/db    -
 n1     pod         shop/web   -
 ";
     assert_eq!(table(&[node()]), expected);
-    let status = Nodes::from_list(&json!({"items": [node()]})).text();
-    assert!(status.contains("n1 keeps 2 volume directories and 2 pods"), "{status}");
 }
 
 #[tokio::test]

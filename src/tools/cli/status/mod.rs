@@ -1,18 +1,21 @@
-//! `raftsman status`: the state of the masters, as they report it, and of the nodes, from the API.
+//! `raftsman status`: tables of masters and nodes, and the list of problems that the masters compute.
 
 mod expiry;
-mod host_conflicts;
+mod last_known;
 mod masters;
 mod nodes;
+mod problems;
 mod report;
+#[cfg(test)]
+mod tests;
 mod waiting;
 
-pub use expiry::kubeconfig_days;
-pub use host_conflicts::host_conflicts;
+pub use last_known::LastKnown;
 pub use masters::{MasterLine, Masters};
 pub use nodes::{NodeLine, Nodes};
+pub use problems::Problems;
 pub use report::{ControlPlane, PodCounts, Report};
-pub use waiting::{WaitingMaster, waiting_masters};
+pub use waiting::WaitingMaster;
 
 use raftsman_client::connect::Cluster;
 use raftsman_client::kubeconfig::Target;
@@ -25,35 +28,23 @@ pub const START_HINT: &str =
 /// Asks for the summary of a list of nodes or pods.
 pub const ACCEPT_SUMMARY: &str = "application/json;as=Summary;g=raftsman.io;v=v1";
 
-/// Prints the status. Succeeds if every master is ready and a leader is known.
+/// The flags of `raftsman status` that apply to any cluster.
+#[derive(Debug, Clone, Default, clap::Args)]
+pub struct StatusFlags {
+    /// Also exit with 1 if a workload fails
+    #[arg(long)]
+    pub workloads: bool,
+    /// Output format: json
+    #[arg(short, long, value_name = "FORMAT", value_parser = ["json"])]
+    pub output: Option<String>,
+}
+
+/// Prints the status. Succeeds if the cluster is known to have no problem.
 ///
 /// # Errors
-/// No master responds.
-pub async fn run(target: &Target, json: bool) -> anyhow::Result<ExitCode> {
-    let api = Cluster::open(target).await?;
-    let kubeconfig_days = kubeconfig_days(target);
-    let mut report = Report { masters: Masters::fetch(&api).await?, kubeconfig_days, ..Report::default() };
+/// No master responds, or they reject the user's credentials.
+pub async fn run(target: &Target, flags: &StatusFlags) -> anyhow::Result<ExitCode> {
+    let report = Report::fetch(&Cluster::open(target).await?).await?;
 
-    if report.masters.lost_quorum.is_some() {
-        report.problem = Some(format!("Nodes and pods are unknown until quorum is restored. {START_HINT}"));
-        report.print(json);
-        return Ok(ExitCode::FAILURE);
-    }
-
-    let (nodes, federation, waiting) = futures::join!(
-        api.get("/api/v1/nodes", ACCEPT_SUMMARY),
-        crate::federation::Summary::fetch(&api),
-        waiting_masters(&api)
-    );
-
-    match nodes {
-        Ok(list) => report.nodes = Nodes::from_list(&list),
-        Err(error) => report.problem = Some(format!("Failed to list nodes: {error}")),
-    }
-    report.host_conflicts = host_conflicts(&api).await;
-    report.waiting_masters = waiting;
-    report.federation = federation;
-
-    report.print(json);
-    Ok(if report.masters.is_healthy() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(report.finish(target, flags))
 }

@@ -1,13 +1,18 @@
 //! The output of `raftsman status`, as text and as JSON.
 
+use super::last_known::LastKnown;
+use super::waiting::waiting_masters;
+use super::{ACCEPT_SUMMARY, Masters, Nodes, Problems, START_HINT, StatusFlags, WaitingMaster, expiry};
 use crate::federation::Summary;
-use crate::status::{Masters, Nodes, WaitingMaster};
-use raftsman_client::connect::NoResponse;
+use raftsman_api::problems::State;
+use raftsman_client::connect::{ClientError, Cluster, NoResponse};
+use raftsman_client::kubeconfig::Target;
 use raftsman_util::version;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter};
+use std::process::ExitCode;
 
 /// The state of a cluster.
 #[derive(Debug, Clone, Default)]
@@ -17,12 +22,14 @@ pub struct Report {
     pub control_plane: Option<ControlPlane>,
     pub nodes: Nodes,
     pub pods: Option<PodCounts>,
-    pub host_conflicts: Vec<String>,
+    /// Set if `nodes` and `pods` are from before the quorum was lost.
+    pub last_known: Option<LastKnown>,
     pub federation: Option<Summary>,
     /// Days until the client certificate of the kubeconfig in use expires.
     pub kubeconfig_days: Option<i64>,
-    /// Explains which information is missing, and what to do.
-    pub problem: Option<String>,
+    pub problems: Problems,
+    /// How to start masters, if not by [`START_HINT`].
+    pub start_hint: Option<String>,
 }
 
 /// The control plane's virtual IP.
@@ -34,36 +41,99 @@ pub struct ControlPlane {
 }
 
 impl Report {
+    /// Asks the masters.
+    ///
+    /// # Errors
+    /// No master responds, or they reject the user's credentials.
+    pub async fn fetch(api: &Cluster) -> Result<Self, ClientError> {
+        let (masters, problems, waiting_masters) =
+            futures::join!(Masters::fetch(api), Problems::fetch(api), waiting_masters(api));
+
+        // A user who may read only some namespaces still gets their problems.
+        let masters = match masters {
+            Err(error) if error.code() == Some(403) && problems.hides("masters") => Masters::default(),
+            result => result?,
+        };
+        let mut report = Self { masters, problems, waiting_masters, ..Self::default() };
+
+        if let Some(source) = &report.problems.stale_source {
+            let (last_known, nodes, pods) = LastKnown::fetch(api, source).await;
+            return Ok(Self { last_known: Some(last_known), nodes, pods, ..report });
+        }
+        if !report.can_read() || report.problems.hides("nodes") {
+            return Ok(report);
+        }
+
+        let (nodes, federation) = futures::join!(api.get("/api/v1/nodes", ACCEPT_SUMMARY), Summary::fetch(api));
+        match nodes {
+            Ok(list) => report.nodes = Nodes::from_list(&list),
+            Err(error) => report.mark_unknown(format!("failed to list nodes: {error}")),
+        }
+
+        Ok(Self { federation, ..report })
+    }
+
+    /// Whether reads that need a quorum can be expected to succeed.
+    pub fn can_read(&self) -> bool {
+        self.masters.lost_quorum.is_none() && self.last_known.is_none()
+    }
+
+    /// Records that a part of the report is missing.
+    pub fn mark_unknown(&mut self, reason: String) {
+        self.problems.unknown.get_or_insert(reason);
+    }
+
+    /// Whether the cluster is known to have no problem that counts.
+    pub fn passes(&self, flags: &StatusFlags) -> bool {
+        let has_failing_workload = flags.workloads && self.problems.state() != State::Ok;
+
+        self.problems.cluster_problem().is_none() && !has_failing_workload
+    }
+
+    /// Adds what the kubeconfig says, prints the report, and returns the exit code.
+    pub fn finish(mut self, target: &Target, flags: &StatusFlags) -> ExitCode {
+        self.kubeconfig_days = expiry::kubeconfig_days(target);
+        if let Some(notice) = self.kubeconfig_days.and_then(expiry::notice) {
+            self.problems.add_observed(notice);
+        }
+
+        match flags.output {
+            Some(_) => raftsman_client::outln!("{:#}", self.json()),
+            None => raftsman_client::out!("{}", self.text()),
+        }
+
+        if self.passes(flags) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    }
+
     /// Human-readable output.
     pub fn text(&self) -> String {
-        let mut text = self.masters.text();
+        let mut text = if self.problems.hides("masters") { String::new() } else { self.masters.text() };
+        let problems = self.problems.text();
 
-        let unexplained: Vec<_> = self.waiting_masters.iter().filter(|master| !text.contains(&master.reason)).collect();
-        for WaitingMaster { server, reason } in unexplained {
-            text.push_str(&format!("{server}: {reason}\n"));
+        for WaitingMaster { server, reason } in &self.waiting_masters {
+            if !self.masters.waiting.iter().chain([&problems]).any(|shown| shown.contains(reason)) {
+                text.push_str(&format!("{server}: {reason}\n"));
+            }
         }
 
         if let Some(ControlPlane { url, announcer }) = &self.control_plane {
             let announcer = announcer.as_ref().map_or_else(ToString::to_string, |host| format!("announced by {host}"));
             text.push_str(&format!("\nControl plane: {url}, {announcer}\n"));
         }
+
+        text.extend(self.last_known.iter().map(|known| format!("\n{}\n", known.heading())));
         if !self.nodes.lines.is_empty() {
             text.push_str(&format!("\n{}", self.nodes.text()));
         }
-        if let Some(pods) = &self.pods {
-            text.push_str(&format!("\n{pods}\n"));
-        }
-        if !self.host_conflicts.is_empty() {
-            text.push_str(&format!("\nHost name conflicts:\n  {}\n", self.host_conflicts.join("\n  ")));
-        }
+        text.extend(self.pods.iter().map(|pods| format!("\n{pods}\n")));
+        text.extend(self.last_known.iter().map(LastKnown::pod_table));
+
         text.extend(self.federation.iter().map(|federation| format!("\n{}", federation.text())));
-        text.extend(
-            self.masters.ca_notice.iter().map(|notice| format!("\n{}\n", notice.replace(char::is_control, " "))),
-        );
-        text.extend(super::expiry::notices(self.masters.ca_days, self.kubeconfig_days));
         text.extend(self.trial_notice());
-        if let Some(problem) = &self.problem {
-            text.push_str(&format!("\n{problem}\n"));
+
+        text.push_str(&problems);
+        if self.masters.lost_quorum.is_some() {
+            text.push_str(&format!("{}\n", self.start_hint.as_deref().unwrap_or(START_HINT)));
         }
         text
     }
@@ -92,19 +162,16 @@ impl Report {
             output["federation"] = json!(federation);
         }
 
-        output["hostConflicts"] = json!(self.host_conflicts);
+        output["lastKnown"] = json!(self.last_known);
         output["kubeconfigDays"] = json!(self.kubeconfig_days);
-        output["problem"] = json!(self.problem);
+
+        output["state"] = json!(self.problems.state());
+        output["problem"] = json!(self.problems.cluster_problem());
+        output["problems"] = json!(self.problems.entries);
+        output["omittedProblems"] = json!(self.problems.omitted);
+        output["hidden"] = json!(self.problems.hidden);
 
         output
-    }
-
-    pub fn print(&self, json: bool) {
-        if json {
-            raftsman_client::outln!("{:#}", self.json());
-        } else {
-            raftsman_client::out!("{}", self.text());
-        }
     }
 }
 
@@ -128,6 +195,10 @@ impl PodCounts {
             phases: entries("phases").map(|(phase, pods)| (phase.clone(), count(pods))).collect(),
             by_node: entries("nodes").map(|(node, pods)| (node.clone(), count(&pods["total"]))).collect(),
         }
+    }
+
+    pub fn total(&self) -> usize {
+        self.total
     }
 
     pub fn on_node(&self, node: &str) -> usize {

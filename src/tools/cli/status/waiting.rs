@@ -14,7 +14,7 @@ pub struct WaitingMaster {
 }
 
 /// Asks every server that the client knows.
-pub async fn waiting_masters(api: &Cluster) -> Vec<WaitingMaster> {
+pub(super) async fn waiting_masters(api: &Cluster) -> Vec<WaitingMaster> {
     let queries: Vec<_> =
         (0..api.masters().count()).map(|index| tokio::time::timeout(RESPONSE_TIMEOUT, query(api, index))).collect();
 
@@ -35,6 +35,7 @@ async fn query(api: &Cluster, index: usize) -> Option<WaitingMaster> {
 mod tests {
     use super::*;
     use crate::status::Report;
+    use raftsman_api::problems::{ObjectRef, Problem, Scope};
     use raftsman_client::connect::fake::{FakeCluster, FakeResponse};
 
     #[tokio::test]
@@ -56,7 +57,8 @@ mod tests {
         assert!(report.text().contains("https://192.0.2.2:6443: not a member\n"));
         assert_eq!(report.json()["waitingMasters"][0]["reason"], "not a member");
 
-        report.masters.line("m2").row.reason = Some("not a member".to_owned());
+        let problem = Problem::new("MasterNotReady", Scope::Cluster, ObjectRef::master("m2"), "not ready");
+        report.problems.entries.push(problem.cause("not a member"));
         assert_eq!(report.text().matches("not a member").count(), 1);
     }
 }

@@ -2,13 +2,14 @@
 
 use super::SupportBundleOptions;
 use super::archive::Bundle;
-use crate::status::{Masters, Report};
+use crate::status::{Masters, Problems, Report};
 use anyhow::{bail, ensure};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use http::{Method, Request};
 use kube::Client;
 use kube::client::Body;
+use raftsman_api::problems::Scope;
 use raftsman_client::connect::{Cluster, NoResponse};
 use raftsman_support::{HostReport, Scrubber};
 use serde::Deserialize;
@@ -88,14 +89,23 @@ pub(super) async fn collect(options: &SupportBundleOptions, bundle: &mut Bundle)
         bundle.note_problem(&format!("{} is not ready, so the cluster state from it may be out of date", list.master));
     }
 
-    let (status, state, metrics) = tokio::join!(
+    let (status, problems, state, metrics) = tokio::join!(
         timeout_at(deadline, Masters::fetch(&cluster)),
+        timeout_at(deadline, Problems::fetch(&cluster)),
         master.part::<Value>("cluster"),
         master.request(Method::GET, "/metrics"),
     );
     match status {
         Ok(Ok(masters)) => {
-            let report = Report { masters, ..Report::default() };
+            // The cause of a workload's problem can quote a container's output.
+            let mut problems = problems.unwrap_or_default();
+            problems
+                .entries
+                .iter_mut()
+                .filter(|entry| entry.scope == Scope::Workload)
+                .for_each(|entry| entry.cause.clear());
+
+            let report = Report { masters, problems, ..Report::default() };
             bundle.add("status.txt", &Scrubber::default().scrub(&report.text()))?;
         }
         Ok(Err(error)) => bundle.note_problem(&format!("status: {error}")),

@@ -224,7 +224,7 @@ async fn start_or_repair(options: &UpOptions, location: &ClusterLocation, hub: O
         if nodes > 0 { ensure_sample(options, &mut cluster, &api, timeout, &mut progress).await? } else { None };
 
     raftsman_client::outln!();
-    let (report, _) = status::collect_report(&cluster, &api, &namespaces, &links).await?;
+    let report = status::collect_report(&cluster, &api, &namespaces, &links).await?;
     raftsman_client::out!("{}", report.text());
     if hub.is_none() {
         next_steps(&cluster, &location.flags(), running_sample.as_ref());

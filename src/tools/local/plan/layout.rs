@@ -404,6 +404,7 @@ impl LocalCluster {
         ClusterFile {
             tenants_by_default: false,
             store_quota: None,
+            alerts: Vec::new(),
             logs: None,
             cluster: self.name.clone(),
             hosts: self.without_pending().hosts.iter().map(entry).collect(),
@@ -476,6 +477,7 @@ impl LocalCluster {
             level_at_most: None,
             tenants_by_default: false,
             store_quota: None,
+            alerts: Vec::new(),
             logs: None,
             node_labels: std::collections::BTreeMap::new(),
             taints: Vec::new(),

@@ -2,7 +2,7 @@
 
 use super::Api;
 use crate::admission::Operation;
-use crate::auth::{Attributes, PodTokenParams, UserInfo, tokens};
+use crate::auth::{Attributes, Decision, PodTokenParams, UserInfo, tokens};
 use crate::write::request::WriteRequest;
 use crate::write::{Caller, Target, WriteOptions};
 use raftsman_apimachinery::status::Status;
@@ -28,6 +28,11 @@ impl Api {
         };
 
         self.access.authorize(&self.store.view(), user, &attributes)
+    }
+
+    /// Whether the user has a right. For filtering a response: nothing is recorded in the audit log.
+    pub fn allows(&self, user: &UserInfo, attributes: &Attributes) -> bool {
+        matches!(self.access.decide(&self.store.view(), user, attributes), Decision::Allowed(_))
     }
 
     /// Admits a `TokenRequest` for the service account at `target`, and returns it with the token in its status.

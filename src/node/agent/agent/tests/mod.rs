@@ -138,6 +138,7 @@ impl Fixture {
             level_at_most: None,
             tenants_by_default: false,
             store_quota: None,
+            alerts: Vec::new(),
             // The fake runtime writes no log files.
             logs: Some(raftsman_config::LogsConfig { enabled: Some(false), ..Default::default() }),
             encryption: Default::default(),

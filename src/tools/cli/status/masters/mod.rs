@@ -15,8 +15,6 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use store::StoreUsage;
 
-/// Warn about certificates that expire in fewer days than this.
-pub(super) const EXPIRY_WARNING_DAYS: i64 = 30;
 const STATUS_PATH: &str = "/raftsman/v1/status";
 /// After a master reports lost quorum, how long to wait for another master that sees a quorum.
 const QUORUM_RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -36,8 +34,6 @@ pub struct Masters {
     pub store: Option<StoreUsage>,
     /// Days until the CA certificate expires.
     pub ca_days: Option<i64>,
-    /// Advice on an unfinished rotation or a recent extension of the CA.
-    pub ca_notice: Option<String>,
     /// Why the responding master is not part of a cluster.
     pub waiting: Option<String>,
     pub lines: Vec<MasterLine>,
@@ -128,7 +124,6 @@ impl Masters {
                 .filter_map(|row| row["authorityDays"].as_i64())
                 .min(),
             waiting: members["waiting"].as_str().map(|reason| reason.replace(char::is_control, " ")),
-            ca_notice: members["caNotice"].as_str().map(str::to_owned),
             term: members["term"].as_u64().unwrap_or_default(),
             level: status["clusterLevel"].as_u64(),
             lines: rows.into_iter().map(|row| MasterLine { row, ..MasterLine::default() }).collect(),
@@ -151,14 +146,6 @@ impl Masters {
         };
 
         &mut self.lines[index]
-    }
-
-    /// Whether a leader is known and runs its controllers, every master is ready, and the store accepts new objects.
-    pub fn is_healthy(&self) -> bool {
-        self.leader_row().is_some_and(|leader| !leader.controllers_down)
-            && self.lines.iter().all(MasterLine::is_ready)
-            && !self.lines.iter().flat_map(|line| line.row.backups.iter().flatten()).any(|backup| backup.overdue)
-            && self.store.as_ref().is_none_or(|store| !store.full)
     }
 
     /// The message for a cluster without a leader; `None` if it has one.
@@ -222,75 +209,15 @@ impl Masters {
             text.push_str(&format!("{NO_LEADER_ADVICE}\n"));
         }
 
-        for MasterLine { row, .. } in &self.lines {
-            if let Some(reason) = row.error.as_ref().or(row.reason.as_ref().filter(|reason| !reason.is_empty())) {
-                text.push_str(&format!("{}: {reason}\n", row.name));
-            }
-
-            text.push_str(&unreachable_advice(row));
-            text.push_str(&expiry_notice(&row.name, row.certificate_days));
-            text.push_str(&self.level_notice(row));
-            if row.controllers_down {
-                let name = &row.name;
-                text.push_str(&format!(
-                    "{name}: is the leader, but its scheduler and controllers are not running; see its log, and transfer leadership with `raftsman members transfer`\n"
-                ));
-            }
-            for warning in &row.warnings {
-                // It may quote a webhook or a policy.
-                text.push_str(&format!("{}: {}\n", row.name, warning.replace(char::is_control, " ")));
-            }
-        }
-
         text.extend(self.store.iter().map(StoreUsage::text));
         text.push_str(&crate::backup::status_text(self.lines.iter().map(|line| &line.row)));
         text
     }
-
-    /// A notice if this master holds the cluster level below that of the others.
-    fn level_notice(&self, row: &MemberRow) -> String {
-        let name = &row.name;
-        let highest = self.lines.iter().filter_map(|line| line.row.level).max().unwrap_or_default();
-        match (row.level, self.level) {
-            // The level has risen without this master, and the others warn if it runs.
-            (Some(level), Some(cluster)) if u64::from(level) < cluster => String::new(),
-            (Some(level), _) if level < highest => format!(
-                "{name}: the cluster stays at level {level} while this master's binary supports no higher level or is capped (`levelAtMost`, --level-at-most or RAFTSMAN_LEVEL_AT_MOST); others have {highest}\n"
-            ),
-            // A host without a role is not a member, so the masters do not wait for it.
-            (None, Some(level)) if level < u64::from(highest) && !row.role.is_empty() => format!(
-                "{name}: the cluster stays at level {level} until this master reports its level; others have {highest}. Start it, or run `raftsman members remove {name}`\n"
-            ),
-            _ => String::new(),
-        }
-    }
-}
-
-/// Troubleshooting advice for a master that did not report its status.
-fn unreachable_advice(row: &MemberRow) -> String {
-    let Some((_, port)) = row.address.rsplit_once(':').filter(|_| row.error.is_some()) else { return String::new() };
-    format!(
-        "{}: run `systemctl status raftsman` there; if it is running, check that TCP port {port} is open between the masters in both directions\n",
-        row.name
-    )
 }
 
 /// The CERTIFICATE cell.
 pub(super) fn format_days(left: Option<i64>) -> String {
     left.map_or_else(|| "-".to_owned(), |days| format!("{days} days"))
-}
-
-/// A notice if the certificate has expired or expires soon.
-pub(super) fn expiry_notice(host: &str, left: Option<i64>) -> String {
-    match left.filter(|days| *days < EXPIRY_WARNING_DAYS) {
-        None => String::new(),
-        Some(days) if days < 0 => {
-            format!("{host}: certificate has expired; renew it with `raftsman pki renew {host}`\n")
-        }
-        Some(days) => {
-            format!("{host}: certificate expires in {days} days; renew it with `raftsman pki renew {host}`\n")
-        }
-    }
 }
 
 impl MasterLine {
@@ -302,10 +229,6 @@ impl MasterLine {
         self.row.revision = probe.revision().or(self.row.revision);
         // The READY cell already shows why the probe failed.
         self.row.error = None;
-    }
-
-    fn is_ready(&self) -> bool {
-        self.row.ready == Some(true)
     }
 
     fn cells(&self, processes: bool) -> Vec<String> {
@@ -372,25 +295,25 @@ mod tests {
                     FakeResponse::Json(200, json!({ "leader": 2, "term": 7, "members": rows }).to_string())
                 }
                 _ if line.contains(STATUS_PATH) => FakeResponse::Json(200, "{}".to_owned()),
+                _ if line.contains("/raftsman/v1/problems") => FakeResponse::Json(404, "{}".to_owned()),
                 _ => FakeResponse::Hang,
             }
         };
         let survivor = fake.server(script).await;
 
-        let code = crate::status::run(&fake.target(&[survivor.address]), false).await.unwrap();
+        let code = crate::status::run(&fake.target(&[survivor.address]), &Default::default()).await.unwrap();
         assert_eq!(code, ExitCode::FAILURE);
 
         let requests = survivor.requests.lock().unwrap();
-        assert!(requests.iter().all(|line| line.contains(MEMBERS_PATH) || line.contains(STATUS_PATH)), "{requests:?}");
+        assert!(requests.iter().all(|line| line.contains("/raftsman/v1/") || line.contains("/readyz")), "{requests:?}");
     }
 
     #[test]
-    fn prints_problems_below_table() {
-        let golden = "Leader: m1, term 7, cluster level 3\n\nMASTER   ADDRESS         READY       ROLE     LAG   APPLIED   REVISION   VERSION   CERTIFICATE   DISK FREE\nm1       10.0.0.1:6444   yes         leader   0     90        40         v0.3.0    12 days       5.0 GB (50%)\nm2       10.0.0.2:6444   no answer   voter    -     -         -          -         -             -\nm1: certificate expires in 12 days; renew it with `raftsman pki renew m1`\nm2: no answer within 1 s\nm2: run `systemctl status raftsman` there; if it is running, check that TCP port 6444 is open between the masters in both directions\n";
+    fn prints_the_leader_and_a_table() {
+        let golden = "Leader: m1, term 7, cluster level 3\n\nMASTER   ADDRESS         READY       ROLE     LAG   APPLIED   REVISION   VERSION   CERTIFICATE   DISK FREE\nm1       10.0.0.1:6444   yes         leader   0     90        40         v0.3.0    12 days       5.0 GB (50%)\nm2       10.0.0.2:6444   no answer   voter    -     -         -          -         -             -\n";
         assert_eq!(masters().text(), golden);
-        assert!(!masters().is_healthy());
         let none = Masters::from_responses(&json!({ "members": [] }), &Value::Null);
-        assert!(none.text().starts_with("Leader: none") && !none.is_healthy());
+        assert!(none.text().starts_with("Leader: none"));
     }
 
     #[test]
@@ -406,7 +329,7 @@ mod tests {
 
         let no_quorum = build([row(1, None), row(2, gone), row(3, gone)]);
         let expected = "Leader: none; 1 of 3 voting masters reachable (m1), quorum requires 2: start m2 or m3\n";
-        assert!(no_quorum.text().starts_with(expected) && !no_quorum.is_healthy(), "{}", no_quorum.text());
+        assert!(no_quorum.text().starts_with(expected), "{}", no_quorum.text());
 
         let voting = build([row(1, None), row(2, gone), row(3, None)]);
         assert!(
@@ -426,74 +349,11 @@ mod tests {
     }
 
     #[test]
-    fn a_filling_store_and_stopped_controllers_are_reported() {
-        let build = |used: u64, full: bool, down: bool| {
-            let leader = json!({
-                "id": 1, "name": "m1", "role": "leader", "voter": true, "ready": true, "controllersDown": down,
-                "warnings": ["the scheduled backup failed: no\u{1b} space"],
-            });
-            let store = json!({ "usedBytes": used << 20, "quotaBytes": 100 << 20, "full": full, "lowDisks": ["m1"] });
-            let masters =
-                Masters::from_responses(&json!({ "leader": 1, "members": [leader], "store": store }), &Value::Null);
-            (masters.text(), masters.is_healthy())
-        };
+    fn shows_how_full_the_store_is() {
+        let store = json!({ "usedBytes": 10 << 20, "quotaBytes": 100 << 20 });
+        let text = Masters::from_responses(&json!({ "members": [], "store": store }), &Value::Null).text();
 
-        let (text, healthy) = build(10, false, false);
-        assert!(healthy && text.ends_with("\nStore: 10.0 of 100.0 MiB (10%)\n"), "{text}");
-        assert!(text.contains("m1: the scheduled backup failed: no  space\n") && text.contains("m1: the store's disk"));
-
-        let (text, healthy) = build(80, false, false);
-        assert!(healthy && text.contains("(80%); at 100% new objects are refused"), "{text}");
-
-        let (text, healthy) = build(100, true, false);
-        assert!(!healthy && text.contains("(100%); new objects are refused"), "{text}");
-
-        let (text, healthy) = build(10, false, true);
-        assert!(!healthy && text.contains("controllers are not running"), "{text}");
-    }
-
-    #[test]
-    fn names_master_that_holds_level_back() {
-        let mut masters = masters();
-        let held = |masters: &Masters| masters.text().lines().filter(|line| line.contains("stays")).count();
-
-        masters.lines[0].row.level = Some(2);
-        assert_eq!(held(&masters), 0);
-
-        masters.level = Some(1);
-        masters.lines[1].row.level = Some(1);
-        assert!(masters.text().contains("m2: the cluster stays at level 1 while") && held(&masters) == 1);
-        // The binary may support a higher level, so the notice names every way to cap it.
-        for hold in ["`levelAtMost`", "--level-at-most", "RAFTSMAN_LEVEL_AT_MOST"] {
-            assert!(masters.text().contains(hold), "{hold}");
-        }
-
-        masters.level = Some(2);
-        assert_eq!(held(&masters), 0, "the level has risen without it");
-
-        masters.level = Some(1);
-        masters.lines[1].row.level = Some(2);
-        assert_eq!(held(&masters), 0);
-    }
-
-    #[test]
-    fn master_with_unreported_level_holds_level_back() {
-        let mut masters = masters();
-        let held = |masters: &Masters| masters.text().lines().filter(|line| line.contains("stays")).count();
-
-        masters.lines[0].row.level = Some(2);
-        masters.level = Some(1);
-        let expected = "m2: the cluster stays at level 1 until this master reports its level; others have 2. Start it, or run `raftsman members remove m2`\n";
-        assert!(masters.text().ends_with(expected) && held(&masters) == 1, "{}", masters.text());
-
-        masters.line("m3").process = Some("pid 9".to_owned());
-        assert_eq!(held(&masters), 1, "m3 is not a member yet");
-
-        masters.level = Some(2);
-        assert_eq!(held(&masters), 0, "no master is above the cluster level");
-
-        masters.level = None;
-        assert_eq!(held(&masters), 0, "the cluster's level is not known");
+        assert!(text.ends_with("\nStore: 10.0 of 100.0 MiB (10%)\n"), "{text}");
     }
 
     #[test]
@@ -512,8 +372,7 @@ mod tests {
         masters.line("m2").process = Some("down".to_owned());
         masters.line("m2").update_from_probe(&down_master());
         masters.line("m3").process = Some("pid 9".to_owned());
-        let golden = "Leader: m1, term 7, cluster level 3\n\nMASTER   ADDRESS         PROCESS   READY       ROLE     LAG   APPLIED   REVISION   VERSION   CERTIFICATE   DISK FREE\nm1       10.0.0.1:6444   pid 7     yes         leader   0     90        40         v0.3.0    12 days       5.0 GB (50%)\nm2       10.0.0.2:6444   down      refused     voter    -     -         -          -         -             -\nm3       -               pid 9     no answer   -        -     -         -          -         -             -\nm1: certificate expires in 12 days; renew it with `raftsman pki renew m1`\n";
+        let golden = "Leader: m1, term 7, cluster level 3\n\nMASTER   ADDRESS         PROCESS   READY       ROLE     LAG   APPLIED   REVISION   VERSION   CERTIFICATE   DISK FREE\nm1       10.0.0.1:6444   pid 7     yes         leader   0     90        40         v0.3.0    12 days       5.0 GB (50%)\nm2       10.0.0.2:6444   down      refused     voter    -     -         -          -         -             -\nm3       -               pid 9     no answer   -        -     -         -          -         -             -\n";
         assert_eq!(masters.text(), golden);
-        assert!(!masters.is_healthy());
     }
 }
