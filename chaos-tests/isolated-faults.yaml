@@ -2,7 +2,7 @@
 # ready for 5 s; the gaps leave them 5 s or more to become ready. Each fault outlasts the limit that it tests.
 # scripts/chaos.sh --replay chaos-tests/isolated-faults.yaml --pause-factor 3
 scenario: isolated-faults
-seconds: 117
+seconds: 152
 steps:
 # At most one election. It comes first, because a disk fault exempts earlier lines from the log check of a lost node.
 - {atMs: 3000, forMs: 4000, fault: hung-disk, who: leader}
@@ -14,3 +14,6 @@ steps:
 - {atMs: 50000, forMs: 50000, fault: host-loss, who: n3}
 # No 15 s without a write.
 - {atMs: 100000, forMs: 17000, fault: slow-disk, who: leader, iops: 15}
+# No all-clear. These two overlap, because `status` must name each host.
+- {atMs: 122000, forMs: 30000, fault: full-disk, who: follower-1}
+- {atMs: 122000, forMs: 30000, fault: unplug, who: n2}

@@ -6,10 +6,10 @@ use crate::faults::{Fault, NoTarget, Unconfirmed, build};
 use crate::interference::{explains_disk_error, explains_failed_heal, explains_no_response, is_disturbed};
 use crate::invariants::{Event, Observation};
 use crate::lab::{Claim, HostResource, Lab, MasterClients};
-use crate::record::{Dashboard, FaultImpact, FaultSpan, RunRecord};
+use crate::record::{Dashboard, FaultImpact, FaultSpan, KnownOutage, RunRecord};
 use crate::recovery;
 use crate::schedule::{HostSelector, Schedule, Step, resolve};
-use crate::workloads::{Context, NAMESPACE, PodLogDir, Workload, all};
+use crate::workloads::{Context, NAMESPACE, PodLogDir, Workload, all, status};
 use anyhow::{Context as _, Result};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -299,9 +299,11 @@ fn run_step(
 
     let end = (started + Duration::from_millis(step.for_ms)).min(run_end);
     if injected.is_ok() && fault.lasts_until_healed() {
+        begin_outages(context, at, step, leader.as_deref());
         while context.now() < end && !stop.load(Ordering::Relaxed) {
             std::thread::sleep(Duration::from_millis(20));
         }
+        end_outages(context, at);
     }
 
     let healed = heal(fault.as_mut(), lab, context, at);
@@ -325,6 +327,28 @@ fn run_step(
     }
 
     record_recovery(lab, context, at, until, error);
+}
+
+/// Records what fault `at` has broken from now on.
+fn begin_outages(context: &Context, at: usize, step: &Step, leader: Option<&str>) {
+    let masters = context.api.names();
+    let broken = status::broken_by(&step.fault, masters, |host| resolve(host, leader, masters));
+
+    let from = context.now();
+    let outages = broken.into_iter().map(|(kind, subject)| KnownOutage {
+        kind,
+        subject,
+        fault: Some(at),
+        from,
+        until: Duration::MAX,
+    });
+    context.record.lock().known_outages.extend(outages);
+}
+
+fn end_outages(context: &Context, at: usize) {
+    for outage in context.record.lock().known_outages.iter_mut().filter(|outage| outage.fault == Some(at)) {
+        outage.until = context.now();
+    }
 }
 
 fn new_span(fault: &dyn Fault, step: &Step, leader: Option<&String>, context: &Context) -> FaultSpan {

@@ -43,6 +43,21 @@ unpack_nginx() {
   unpack_packages "$prefix" nginx
 }
 
+# Installing the package would start an Alertmanager on this machine.
+unpack_alertmanager() {
+  local prefix=$HOME/.cache/raftsman/alertmanager
+  unpack_packages "$prefix" prometheus-alertmanager || return
+
+  # Debian's build reads its templates from /usr/share.
+  mkdir -p "$prefix/bin"
+  cat >"$prefix/bin/prometheus-alertmanager" <<END
+#!/bin/sh
+exec unshare --mount sh -ec 'mount --bind "\$0/share" /usr/share; exec "\$0/bin/prometheus-alertmanager" "\$@"' "$prefix/usr" "\$@"
+END
+  chmod +x "$prefix/bin/prometheus-alertmanager"
+  PATH=$PATH:$prefix/bin
+}
+
 # Installing the package would start containerd on this machine. Packages that the machine already has are not unpacked.
 unpack_containerd() {
   local prefix=$HOME/.cache/raftsman/containerd
@@ -79,6 +94,7 @@ install_tools() {
   if selected e2e; then
     scripts/sshd.sh
     scripts/rsyslog.sh
+    unpack_alertmanager || fail "failed to download Debian's Alertmanager"
   fi
 }
 

@@ -1,5 +1,6 @@
 //! Invariant checks for chaos runs on real processes, one per file. Each is a pure function of the run record.
 
+mod all_clear;
 mod completeness;
 mod coverage;
 mod cron_job;
@@ -27,6 +28,7 @@ mod undisturbed;
 mod volume_data;
 mod watched;
 
+pub(crate) use all_clear::DETECTION_TIME;
 pub use coverage::{invariant_names, unexercised_invariants};
 pub(crate) use disk_stall::{DISK_STALL_INVARIANT, check_disk_stalls};
 pub(crate) use log_retention::{require_retained, require_shipped};
@@ -34,7 +36,7 @@ pub use raftsman_chaos::measure::{
     CheckResult, FaultWindows, LeaderTerm, NOT_EXERCISED, fault_windows, leader_terms, times,
 };
 
-use crate::record::RunRecord;
+use crate::record::{OutageKind, RunRecord};
 
 /// An invariant of a chaos run.
 pub trait Check: Sync {
@@ -48,7 +50,7 @@ pub trait Check: Sync {
 /// Runs all checks that apply to the record.
 pub fn check_all(record: &RunRecord) -> Vec<CheckResult> {
     // These hold even if the masters are made to lose acknowledged writes.
-    let always: [&dyn Check; 10] = [
+    let always: [&dyn Check; 16] = [
         &identities::UniqueIdentities,
         &volume_data::VolumeDurability,
         &markers::Markers,
@@ -57,6 +59,12 @@ pub fn check_all(record: &RunRecord) -> Vec<CheckResult> {
         &network_policy::PolicyEnforced,
         &default_route::NoDefaultRoute,
         &service::FullService,
+        &all_clear::NoFalseAllClear(OutageKind::DeadHost),
+        &all_clear::NoFalseAllClear(OutageKind::CutOffHost),
+        &all_clear::NoFalseAllClear(OutageKind::FullDisk),
+        &all_clear::NoFalseAllClear(OutageKind::LostQuorum),
+        &all_clear::NoFalseAllClear(OutageKind::UnreadyWorkload),
+        &all_clear::ClearAfterHealing,
         &completeness::Completeness,
         &faults::FaultsInjected,
     ];

@@ -13,22 +13,29 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 /// The namespace in which jane may read logs.
 const TEAM: &str = "log-shipping";
 
-/// Replaces or removes the section `logs` of the hosts' configuration, and restarts them.
-fn configure(c: &Cluster, hosts: &[&str], logs: Option<&Value>) -> Result<()> {
+/// Replaces or removes a section of the hosts' configuration, and restarts them.
+fn configure(c: &Cluster, hosts: &[&str], name: &str, value: Option<&Value>) -> Result<()> {
     for host in hosts {
         let path = c.dir().join(host).join("config.yaml");
         let config = std::fs::read_to_string(&path)?;
-        let others: String = config.split_inclusive('\n').filter(|line| !line.starts_with("logs: ")).collect();
-        let section = logs.map(|logs| format!("logs: {logs}\n")).unwrap_or_default();
+        let others: String =
+            config.split_inclusive('\n').filter(|line| !line.starts_with(&format!("{name}: "))).collect();
+        let section = value.map(|value| format!("{name}: {value}\n")).unwrap_or_default();
         std::fs::write(&path, [others, section].concat())?;
     }
     hosts.iter().try_for_each(|host| c.host("restart", host))
 }
 
-/// Runs `test` while `hosts` have the section `logs`, and restores their configuration afterwards.
-fn with_logs(c: &Cluster, hosts: &[&str], logs: &Value, test: impl FnOnce() -> Result<()>) -> Result<()> {
-    let result = configure(c, hosts, Some(logs)).and_then(|()| test());
-    result.and(configure(c, hosts, None))
+/// Runs `test` while `hosts` have a section, and restores their configuration afterwards.
+pub fn with_section(
+    c: &Cluster,
+    hosts: &[&str],
+    name: &str,
+    value: &Value,
+    test: impl FnOnce() -> Result<()>,
+) -> Result<()> {
+    let result = configure(c, hosts, name, Some(value)).and_then(|()| test());
+    result.and(configure(c, hosts, name, None))
 }
 
 /// Starts a pod on n1 that runs `script` once and then stays.
@@ -45,7 +52,7 @@ fn start_pod(c: &Cluster, namespace: &str, name: &str, script: &str) -> Result<(
 pub fn to_rsyslog(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let url = format!("tcp://127.0.0.1:{SYSLOG_PORT}");
     let sink = json!({ "name": "rsyslog", "type": "syslog", "url": url, "namespaces": ["default"], "multiline": "^ " });
-    with_logs(c, &["n1"], &json!({ "sinks": [sink] }), || {
+    with_section(c, &["n1"], "logs", &json!({ "sinks": [sink] }), || {
         start_pod(c, "default", "shipped", r"seq 100; printf 'panic\n at main\n' >&2")?;
         c.wait("status reports the failing sink", TIMEOUT, || {
             let status = c.raftsman(&format!("status --name {}", c.name))?.stdout;
@@ -89,7 +96,7 @@ pub fn to_opensearch(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let sink = json!({ "name": "search", "type": "opensearch", "url": OpenSearch::url(c, "n2")?, "gzip": true });
     let hosts = ["m1", "m2", "m3", "n1"];
     let logs = json!({ "sinks": [sink] });
-    with_logs(c, &hosts, &logs, || {
+    with_section(c, &hosts, "logs", &logs, || {
         // A first line that looks like a date must not decide the type of `message`. Lines that are older than two
         // seconds have been copied.
         start_pod(c, "default", "lost", r"echo 2026-01-01; printf 'bad \377\n'; seq 2500; sleep 4; echo copied")?;
@@ -130,10 +137,10 @@ pub fn to_opensearch(c: &Cluster, _: &mut Measurements) -> Result<()> {
         };
         c.wait("lines in both places are found once", TIMEOUT, || has_each_line_once(search("-l app=lost")?))?;
 
-        configure(c, &hosts, Some(&json!({ "maxAge": "1m" })))?;
+        configure(c, &hosts, "logs", Some(&json!({ "maxAge": "1m" })))?;
         c.wait("the hosts remove the lines", 2 * TIMEOUT, || Ok(search("-l app")?.is_empty()))?;
 
-        configure(c, &hosts, Some(&logs))?;
+        configure(c, &hosts, "logs", Some(&logs))?;
         c.wait("the search reads OpenSearch", TIMEOUT, || has_each_line_once(search("-l app=lost")?))?;
 
         let texts = [("026-01-0", vec!["2026-01-01"]), ("BAD -i", vec!["bad \u{fffd}"]), ("absent", vec![])];

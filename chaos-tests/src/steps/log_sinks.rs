@@ -18,10 +18,10 @@ const NOBODY: u32 = 65_534;
 pub const SYSLOG_PORT: u16 = 10_514;
 
 /// Killed when dropped.
-struct Server(Child);
+pub struct Server(Child);
 
 impl Server {
-    fn start(c: &Cluster, host: &str, arguments: &[&OsStr], dir: &Path) -> Result<Self> {
+    pub fn start(c: &Cluster, host: &str, arguments: &[&OsStr], dir: &Path) -> Result<Self> {
         let log = File::create(dir.join("log"))?;
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &format!("{}-{host}", c.name)]).args(arguments).current_dir(dir);

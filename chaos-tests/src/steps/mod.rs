@@ -2,6 +2,7 @@
 //! the next one needs.
 
 mod addons;
+mod alerts;
 mod api_extensions;
 mod api_sla;
 mod autoscaling;
@@ -330,8 +331,9 @@ fn losses() -> Vec<(&'static str, Step)> {
 
 fn fencing() -> Vec<(&'static str, Step)> {
     vec![
-        // The first three are here because they mostly wait, like the others.
+        // The first four are here because they mostly wait, like the others.
         ("node loss: a node is deleted, and comes back", node_loss::node_deleted),
+        ("alerts: Alertmanager shows a dead node for as long as it is dead", alerts::in_alertmanager),
         ("storage: a dead file server blocks no other pod", file_server::hangs),
         ("history: a compacted revision returns 410, and clients can resume", expired::compacted_revision),
         ("fencing: a node is cut off, and nothing runs twice", fencing::partitioned_node),

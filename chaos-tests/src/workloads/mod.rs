@@ -20,6 +20,7 @@ mod router;
 mod scheduling_probes;
 mod setup;
 mod stateful_set;
+pub(crate) mod status;
 mod streaming;
 pub(crate) mod vip;
 mod watchers;
@@ -48,8 +49,14 @@ const CLI_TIMEOUT: Duration = Duration::from_secs(45);
 /// The namespace of the workloads.
 pub const NAMESPACE: &str = "chaos";
 /// All namespaces that workloads create.
-pub const NAMESPACES: [&str; 5] =
-    [NAMESPACE, numbered_lines::NAMESPACE, markers::NAMESPACE, churn::NAMESPACE, external::GATEWAY_NAMESPACE];
+pub const NAMESPACES: [&str; 6] = [
+    NAMESPACE,
+    numbered_lines::NAMESPACE,
+    markers::NAMESPACE,
+    churn::NAMESPACE,
+    status::NAMESPACE,
+    external::GATEWAY_NAMESPACE,
+];
 
 /// A client of the cluster that records what it observes.
 #[async_trait]
@@ -107,6 +114,7 @@ pub fn all(log_dir: &PodLogDir, loses_writes: bool) -> Vec<Arc<dyn Workload>> {
         ]);
     }
 
+    all.push(Arc::new(status::Status { has_deployment: !loses_writes }));
     all
 }
 

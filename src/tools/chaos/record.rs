@@ -393,6 +393,45 @@ impl LogSearch {
     }
 }
 
+/// What must never go with an all-clear.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OutageKind {
+    DeadHost,
+    CutOffHost,
+    FullDisk,
+    LostQuorum,
+    UnreadyWorkload,
+}
+
+/// A time during which something was certainly broken.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KnownOutage {
+    pub kind: OutageKind,
+    /// The name of the host or the workload; empty for the quorum.
+    pub subject: String,
+    /// Index in [`RunRecord::faults`] of its cause, if that is a fault.
+    pub fault: Option<usize>,
+    pub from: Duration,
+    /// When healing began.
+    pub until: Duration,
+}
+
+/// What `raftsman status`, or the list of problems that the dashboard reads, said once.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct StatusSample {
+    pub source: String,
+    pub at: Duration,
+    pub ended: Duration,
+    /// It said that the cluster itself has no problem.
+    pub is_cluster_clear: bool,
+    /// It gave a list, and did not say that the state is unknown.
+    pub is_current: bool,
+    /// The names of the objects that it had problems for.
+    pub subjects: BTreeSet<String>,
+    /// The problems that it named, or its error.
+    pub detail: String,
+}
+
 /// Where the cluster's logs can be read after the run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Dashboard {
@@ -442,6 +481,10 @@ pub struct RunRecord {
     pub isolated_faults: Vec<IsolatedFault>,
     /// Extends the time limits on recovery from a fault, which depend on the build and the CPU.
     pub slack: Duration,
+    pub known_outages: Vec<KnownOutage>,
+    pub status_samples: Vec<StatusSample>,
+    /// The last sample of each source, after all faults were healed.
+    pub final_status: Vec<StatusSample>,
     pub recovery_checks: Vec<RecoveryResult>,
     /// When everything was healed.
     pub healed: Option<Duration>,
