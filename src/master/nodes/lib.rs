@@ -43,5 +43,8 @@ pub use router::Router;
 pub use service::{MastersService, NodeStreams};
 pub use tunnels::{TunnelBroker, TunnelService};
 
+// For simulations, which compute what a stream sends without opening one.
+pub use {feed::Feed, policies::Policies, shared::project};
+
 #[cfg(test)]
 mod tests;

@@ -7,6 +7,7 @@ mod catalog;
 mod projection;
 
 pub use catalog::Lagged;
+pub use projection::project;
 
 use catalog::Catalog;
 use parking_lot::Mutex;

@@ -6,6 +6,7 @@ mod images;
 mod masters;
 mod network;
 
+pub use crate::stream::{Cache, DesiredState, SyncEvent};
 pub use images::FakeImages;
 pub use masters::{Cluster, FakeMaster, Received};
 pub use network::FakeNetwork;

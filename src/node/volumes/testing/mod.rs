@@ -3,6 +3,8 @@
 #![allow(clippy::new_without_default, reason = "no test needs a default")]
 
 mod counters;
+mod holds;
 mod pods;
 
+pub use holds::hold_claims;
 pub use pods::FakePods;
