@@ -10,6 +10,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 SETUP_TIMEOUT = 300
+SMALL_DISK = "128m"
 
 
 def run(*command: str | Path, stdin: str = "", check: bool = True) -> subprocess.CompletedProcess[str]:
@@ -114,10 +115,12 @@ class Cluster:
         self.host("start", host, check=False)
         self.powered.add(host)
 
+    def pid(self, host: str) -> int:
+        return int((self.dir / host / "pid").read_text().split()[0])
+
     def is_running(self, host: str) -> bool:
         try:
-            pid = (self.dir / host / "pid").read_text().split()[0]
-            return str(self.config(host)) in Path(f"/proc/{pid}/cmdline").read_text()
+            return str(self.config(host)) in Path(f"/proc/{self.pid(host)}/cmdline").read_text()
         except (OSError, IndexError):
             return False
 
@@ -137,6 +140,13 @@ class Cluster:
         copy_keys(home / "pki", issued)
         for name in ("masters.json", "disk.key", "backup.key", "data-dir.json"):
             (issued / name).unlink(missing_ok=True)
+
+    def limit_disk(self, host: str) -> None:
+        """Gives a node that is off a small file system, which can be filled."""
+        run("mount", "-t", "tmpfs", "-o", f"size={SMALL_DISK},mode=700", "small-disk", self.data_dir(host))
+        run("cp", "-a", f"{self.disk(host)}/.", self.data_dir(host))
+        run("mount", "--bind", "--make-private", self.data_dir(host), self.disk(host))
+        self.unmount(self.data_dir(host))
 
     def keep_logs(self, parent: Path, transcript: list[str]) -> None:
         directory = parent / f"{self.name}-{time.strftime('%H%M%S')}"

@@ -1,9 +1,10 @@
-"""Executes the operator's steps on a local cluster: main.py CLUSTER SHAPE.
+"""Executes the operator's steps on a local cluster: main.py CLUSTER SHAPE fixed|apps.
 
 Reads one request per line, such as {"step": "power_off", "on": "m1"}, and responds with one line of JSON.
 `Step` in ../src/hosts.rs describes the steps. OPERATOR_LOGS names a directory that keeps them and the hosts' logs.
 """
 
+import errno
 import json
 import os
 import signal
@@ -14,15 +15,18 @@ from pathlib import Path
 from typing import Any
 
 import workloads
+from apps import AppWatcher
 from cluster import Cluster, copy, copy_keys, remove, run, wait_until
 from observer import Observer
 
 OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
+KUBECTL_ATTEMPTS = 30
 
 
 class Steps:
-    def __init__(self, cluster: Cluster, shape: str) -> None:
+    def __init__(self, cluster: Cluster, shape: str, has_apps: bool) -> None:
         self.cluster = cluster
+        self.has_apps = has_apps
         self.shape = shape
         self.ticks = cluster.work / "ticks"
         self.ticks.mkdir()
@@ -45,9 +49,15 @@ class Steps:
         hosts = sorted({*cluster.masters(), *self.nodes})
         for host in hosts:
             cluster.add_disk(host)
+            if self.has_apps and host not in cluster.masters():
+                cluster.limit_disk(host)
         for host in hosts:
             self.power_on(host)
         wait_until("the nodes are ready", lambda: self.observe()["ready_nodes"] == self.nodes)
+
+        if self.has_apps:
+            self.observer.apps = AppWatcher(cluster, self.nodes)
+            return
 
         for name in workloads.NAMES:
             manifest = json.dumps(workloads.manifest(name, self.nodes[0], self.ticks))
@@ -66,6 +76,9 @@ class Steps:
         # Advice about the spare's detached disk explains nothing about the cluster.
         spare_dir = str(self.cluster.data_dir(self.spare))
         return [line for line in self.observer.status() if spare_dir not in line]
+
+    def now(self) -> int:
+        return workloads.now()
 
     def wait(self, seconds: int) -> None:
         time.sleep(seconds)
@@ -185,7 +198,16 @@ class Steps:
         self.cluster.unmount(self.cluster.data_dir(host))
 
     def recreate_pods(self) -> None:
-        self.cluster.kubectl("delete", "pods", "--all", "--wait=false")
+        if not self.has_apps:
+            self.cluster.kubectl("delete", "pods", "--all", "--wait=false")
+            return
+
+        def uids() -> set[str]:
+            return set(self.retry_kubectl("get", "pods", "-A", "-l", "app=app", "-ojsonpath={.items[*].metadata.uid}").split())
+
+        deleted = uids()
+        self.retry_kubectl("delete", "pods", "-A", "-l", "app=app", "--wait=false")
+        wait_until("the deleted pods are gone", lambda: not deleted & uids())
 
     def declare_out_of_service(self, host: str) -> None:
         self.cluster.kubectl("taint", "node", host, f"{OUT_OF_SERVICE}=:NoExecute")
@@ -197,16 +219,90 @@ class Steps:
 
         wait_until("the taint is removed", is_untainted)
 
+    def retry_kubectl(self, *arguments: str, stdin: str = "") -> str:
+        """Outlasts an election, and the creation of a new namespace's service account."""
+        for _ in range(KUBECTL_ATTEMPTS):
+            result = self.cluster.kubectl(*arguments, stdin=stdin)
+            if result.returncode == 0:
+                return result.stdout
+            time.sleep(1)
+        raise RuntimeError(f"kubectl {' '.join(arguments)}: {result.stderr}")
+
+    def deploy(self, objects: list[dict[str, Any]]) -> None:
+        manifest = json.dumps({"apiVersion": "v1", "kind": "List", "items": objects})
+        manifest = manifest.replace("/SHARED/", f"{self.cluster.work}/shared/")
+        self.retry_kubectl("apply", "--server-side", "--validate=false", "-f-", stdin=manifest)
+
+    def stop_process(self, host: str) -> None:
+        self.cluster.host("stop", host)
+        self.cluster.powered.discard(host)
+
+    def start_process(self, host: str) -> None:
+        self.cluster.start(host)
+
+    def pause(self, host: str) -> None:
+        self.signal_agent(host, signal.SIGSTOP)
+
+    def resume(self, host: str) -> None:
+        self.signal_agent(host, signal.SIGCONT)
+
+    def signal_agent(self, host: str, number: int) -> None:
+        if self.cluster.is_running(host):
+            os.kill(self.cluster.pid(host), number)
+
+    def fill_disk(self, host: str) -> None:
+        disk = self.cluster.disk(host)
+        if not disk.is_mount():
+            raise RuntimeError(f"{host} has no small disk")
+
+        with (disk / "filler").open("ab", buffering=0) as filler:
+            try:
+                while True:
+                    filler.write(bytes(1 << 20))
+            except OSError as error:
+                if error.errno != errno.ENOSPC:
+                    raise
+
+    def free_disk(self, host: str) -> None:
+        (self.cluster.disk(host) / "filler").unlink()
+
+    def tear(self, target: tuple[str, list[str]]) -> None:
+        for file in self.cached_files(*target):
+            file.write_text("")
+
+    def lose(self, target: tuple[str, list[str]]) -> None:
+        for file in self.cached_files(*target):
+            file.unlink()
+
+    def cached_files(self, host: str, names: list[str]) -> list[Path]:
+        cache = self.cluster.disk(host) / "node/desired"
+        if not cache.is_dir():
+            raise RuntimeError(f"{cache} is not the node's cache")
+
+        return [path for name in names for path in [cache / name, *cache.glob(f"{name}/*/*")] if path.is_file()]
+
+    def cordon(self, host: str) -> None:
+        self.retry_kubectl("cordon", host)
+
+    def uncordon(self, host: str) -> None:
+        self.retry_kubectl("uncordon", host)
+
+    def remove_orphans(self) -> None:
+        for node in json.loads(self.retry_kubectl("get", "nodes", "-ojson"))["items"]:
+            report = json.loads(node["metadata"]["annotations"].get("raftsman.io/orphans") or "{}")
+            for pod in report.get("pods", []):
+                self.cluster.client("orphans", "remove-pod", node["metadata"]["name"], f"{pod['namespace']}/{pod['name']}")
+
 
 def main() -> None:
-    name, shape = sys.argv[1:]
+    name, shape, kind = sys.argv[1:]
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
 
     with tempfile.TemporaryDirectory(prefix="raftsman-operator-", dir="/var/tmp") as work:
         cluster = Cluster(name, Path(work))
         transcript: list[str] = []
+        steps = Steps(cluster, shape, has_apps=kind == "apps")
         try:
-            steps = Steps(cluster, shape)
             steps.create()
 
             for line in sys.stdin:
@@ -214,9 +310,12 @@ def main() -> None:
                 arguments = [request["on"]] if "on" in request else []
                 response = json.dumps(getattr(steps, request["step"])(*arguments))
 
-                transcript.append(f"{time.strftime('%T')} {line.strip()} {response}\n")
+                if request["step"] != "now":
+                    transcript.append(f"{time.strftime('%T')} {line.strip()} {response}\n")
                 print(response, flush=True)
         finally:
+            if steps.observer.apps:
+                steps.observer.apps.stop()
             if logs := os.environ.get("OPERATOR_LOGS"):
                 cluster.keep_logs(Path(logs), transcript)
             cluster.down()

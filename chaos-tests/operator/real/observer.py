@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import workloads
+from apps import AppWatcher
 from cluster import Cluster
 
 NAMESPACE = "/api/v1/namespaces/default"
@@ -22,6 +23,7 @@ class Observer:
     def __init__(self, cluster: Cluster, ticks: Path) -> None:
         self.cluster = cluster
         self.ticks = ticks
+        self.apps: AppWatcher | None = None
         self.last_write = 0
         self.observed_at = 0
 
@@ -79,7 +81,20 @@ class Observer:
 
         runs = workloads.runs(self.ticks, self.observed_at)
         self.observed_at = workloads.now()
-        return {"served": served, "ready_nodes": ready, "runs": runs}
+        return {"served": served, "ready_nodes": ready, "runs": runs, "apps": self.observe_apps(next(iter(acknowledged), None))}
+
+    def observe_apps(self, master: str | None) -> dict[str, Any]:
+        if not self.apps:
+            return {"runs": [], "connections": [], "pods": None}
+
+        seen = self.apps.observe()
+        items = self.items(master, "/api/v1/pods") if master else None
+        pods = [
+            {"app": int(match[1]), "uid": metadata["uid"], "is_deleting": "deletionTimestamp" in metadata}
+            for metadata in (item["metadata"] for item in items or [])
+            if (match := re.fullmatch(r"app(\d+)", metadata["namespace"]))
+        ]
+        return seen | {"pods": None if items is None else pods}
 
     def status(self) -> list[str]:
         """The lines of `raftsman status`, and the Events of pods that wait for a volume."""

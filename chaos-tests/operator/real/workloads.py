@@ -1,4 +1,4 @@
-"""The pods that the operator watches. Each container run appends the machine's uptime to a file of its own."""
+"""The fixed pods of a sequence without apps. Each container run appends the machine's uptime to a file of its own."""
 
 from pathlib import Path
 from typing import Any
@@ -67,22 +67,27 @@ def now() -> int:
     return milliseconds(Path("/proc/uptime").read_text().split()[0])
 
 
-def runs(ticks: Path, since: int) -> list[dict[str, Any]]:
+def periods(ticks: list[int], since: int) -> list[dict[str, Any]]:
     """The periods after `since` in which a container ran without a pause."""
-    periods: list[dict[str, Any]] = []
+    found: list[dict[str, Any]] = []
     live_after = now() - SILENCE_MS
+
+    for tick in ticks:
+        if tick < min(since, live_after):
+            continue
+        if not found or tick - found[-1]["to"] > SILENCE_MS:
+            found.append({"from": tick})
+        found[-1].update(to=tick, is_live=tick >= live_after)
+
+    return found
+
+
+def runs(ticks: Path, since: int) -> list[dict[str, Any]]:
+    found: list[dict[str, Any]] = []
 
     for file in ticks.iterdir():
         workload, host, token, started = file.name.split("-")
         run = {"workload": workload, "host": host, "volume": int(token), "id": milliseconds(started)}
-        previous = None
+        found += [run | period for period in periods(list(map(milliseconds, file.read_text().split())), since)]
 
-        for tick in map(milliseconds, file.read_text().split()):
-            if tick < min(since, live_after):
-                continue
-            if previous is None or tick - previous > SILENCE_MS:
-                periods.append({**run, "from": tick})
-            periods[-1].update(to=tick, is_live=tick >= live_after)
-            previous = tick
-
-    return periods
+    return found

@@ -3,8 +3,9 @@
 use anyhow::Result;
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Host {
     M1,
@@ -83,8 +84,27 @@ pub enum Step {
     RecreatePods,
     /// Taints a node until its pods are released.
     DeclareOutOfService(Host),
+
+    /// Creates the app with this index.
+    Deploy(usize),
+    /// Stops the host's process, but not its pods.
+    StopProcess(Host),
+    StartProcess(Host),
+    /// Makes the agent hang.
+    Pause(Host),
+    Resume(Host),
+    FillDisk(Host),
+    FreeDisk(Host),
+    /// Empties the files at these paths in the node's cache, as a power cut does to files that were not synced.
+    Tear(Host, &'static [&'static str]),
+    /// Removes them instead.
+    Lose(Host, &'static [&'static str]),
+    Cordon(Host),
+    Uncordon(Host),
+    RemoveOrphans,
 }
 
+/// What a sequence without apps runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Workload {
@@ -128,12 +148,59 @@ pub struct Served {
     pub writes: Vec<u64>,
 }
 
+/// A period in which an app's container ran, and wrote to its volume. Times are those of [`Hosts::now`].
+#[derive(Debug, Clone, Deserialize)]
+pub struct AppRun {
+    pub app: usize,
+    /// The pod's UID.
+    pub pod: String,
+    pub host: Host,
+    /// What the container found in its volume, or wrote into an empty one.
+    pub token: u64,
+    pub from: u64,
+    pub to: u64,
+    pub is_live: bool,
+}
+
+/// A pod in the API.
+#[derive(Debug, Clone, Deserialize)]
+pub struct AppPod {
+    pub app: usize,
+    pub uid: String,
+    pub is_deleting: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+pub struct Connection {
+    /// Another app, or else the machine of a node other than the pod's own.
+    pub from: Option<usize>,
+    pub to: usize,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+pub struct AppObservation {
+    /// Since the previous observation.
+    pub runs: Vec<AppRun>,
+    /// Those that succeeded since the previous observation.
+    pub connections: BTreeSet<Connection>,
+    /// `None` if no master serves.
+    pub pods: Option<Vec<AppPod>>,
+}
+
+impl AppObservation {
+    pub fn live_pods(&self, app: usize) -> usize {
+        let live = self.runs.iter().filter(|run| run.is_live && run.app == app);
+        live.map(|run| &run.pod).collect::<BTreeSet<_>>().len()
+    }
+}
+
 #[derive(Debug, Clone, Default, Deserialize)]
 pub struct Observation {
     pub served: Vec<Served>,
     pub ready_nodes: Vec<Host>,
     /// Since the previous observation.
     pub runs: Vec<Run>,
+    pub apps: AppObservation,
 }
 
 impl Observation {
@@ -147,6 +214,9 @@ pub trait Hosts {
     fn execute(&mut self, step: Step) -> Result<()>;
 
     fn observe(&mut self) -> Result<Observation>;
+
+    /// A monotonic time in milliseconds.
+    fn now(&mut self) -> Result<u64>;
 
     /// What `raftsman status` and the pods' Events tell a person.
     fn status(&mut self) -> Result<Vec<String>>;

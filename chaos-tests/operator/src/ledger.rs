@@ -1,11 +1,17 @@
 //! What the operator has done so far, and has therefore to expect.
 
+use crate::app::{App, Trait};
 use crate::hosts::{Host, MASTERS, Shape, Step};
 
 pub struct Ledger {
     pub shape: Shape,
+    pub apps: Vec<App>,
+    /// The indexes of the apps that the API has.
+    pub deployed: Vec<usize>,
     pub masters: Vec<Host>,
     pub off: Vec<Host>,
+    /// Hosts with a full disk.
+    pub full: Vec<Host>,
     pub snapshots: Vec<Host>,
     pub wiped: Vec<Host>,
     /// Hosts whose pods the operator has stopped since the last check.
@@ -22,11 +28,14 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    pub fn new(shape: Shape) -> Self {
+    pub fn new(shape: Shape, apps: &[App]) -> Self {
         Self {
             shape,
+            apps: apps.to_vec(),
+            deployed: Vec::new(),
             masters: shape.masters().to_vec(),
             off: Vec::new(),
+            full: Vec::new(),
             snapshots: Vec::new(),
             wiped: Vec::new(),
             disturbed: Vec::new(),
@@ -57,6 +66,10 @@ impl Ledger {
     }
 
     pub fn record(&mut self, step: Step) {
+        if let Step::Restore(_) = step {
+            self.deployed.retain(|index| !self.apps[*index].has(Trait::Late));
+        }
+
         match step {
             Step::PowerOff(host) => {
                 self.off.push(host);
@@ -85,6 +98,9 @@ impl Ledger {
                 self.has_shrunk = true;
             }
             Step::RecreatePods => self.disturbed.extend_from_slice(self.shape.nodes()),
+            Step::Deploy(index) => self.deployed.push(index),
+            Step::FillDisk(host) => self.full.push(host),
+            Step::FreeDisk(host) => self.full.retain(|other| *other != host),
             _ => {}
         }
     }

@@ -1,8 +1,10 @@
 //! Does to hosts what people do to them, and checks that no data and no pod is lost.
 //!
 //! The same generators ([`sequence`], [`tour`]), [`operator`] and [`invariants`] drive either a [`simulation`] or a
-//! [`real`] cluster, so a sequence that fails in one can be replayed in the other.
+//! [`real`] cluster, so a sequence that fails in one can be replayed in the other. A sequence runs either
+//! fixed workloads while hosts lose their disks and identities, or generated [`app`]s.
 
+mod app;
 mod hosts;
 mod invariants;
 mod ledger;
@@ -14,7 +16,7 @@ mod simulation;
 mod tests;
 mod tour;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use clap::Parser;
 use invariants::Violation;
 use sequence::Sequence;
@@ -23,7 +25,7 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 /// Later failures are only counted.
-const MAX_SHRUNK: u64 = 100;
+const MAX_SHRUNK: u64 = 10;
 
 /// Run seeded sequences of what people do to hosts
 #[derive(Parser)]
@@ -43,6 +45,9 @@ struct Options {
     /// Generate long sequences that each contain most actions
     #[arg(long)]
     tours: bool,
+    /// Give every sequence generated apps
+    #[arg(long)]
+    apps: bool,
     /// Run only this sequence, such as one,grow,reinstall:m1
     #[arg(long)]
     actions: Option<Sequence>,
@@ -50,7 +55,13 @@ struct Options {
 
 fn simulate(sequence: &Sequence) -> Result<Vec<Violation>> {
     let mut violations = Vec::new();
-    operator::run(sequence, &mut simulation::World::new(sequence.shape), &mut violations)?;
+    let result = if sequence.apps.is_empty() {
+        operator::run(sequence, &mut simulation::World::new(sequence.shape), &mut violations)
+    } else {
+        operator::run(sequence, &mut simulation::Platform::new(sequence)?, &mut violations)
+    };
+
+    result.with_context(|| format!("simulate {sequence}"))?;
     Ok(violations)
 }
 
@@ -63,7 +74,7 @@ fn print(sequence: &Sequence, violations: &[Violation]) {
 /// Returns whether the sequence passed.
 fn run_real(cluster: &str, sequence: &Sequence) -> Result<bool> {
     let mut violations = Vec::new();
-    let result = operator::run(sequence, &mut real::RealHosts::create(cluster, sequence.shape)?, &mut violations);
+    let result = operator::run(sequence, &mut real::RealHosts::create(cluster, sequence)?, &mut violations);
 
     print(sequence, &violations);
     if let Err(error) = &result {
@@ -79,18 +90,26 @@ fn shrink(sequence: Sequence, violation: &Violation) -> Result<Sequence> {
 fn main() -> Result<ExitCode> {
     let options = Options::parse();
     let count = if options.actions.is_some() { 1 } else { options.count };
-    let generate = if options.tours { tour::generate } else { Sequence::generate };
+    let generate = match (options.tours, options.apps) {
+        (true, true) => tour::generate_with_apps,
+        (true, false) => tour::generate,
+        (false, true) => Sequence::generate_with_apps,
+        (false, false) => Sequence::generate,
+    };
 
     let started = Instant::now();
     let mut printed = BTreeSet::new();
     let mut total = 0_u64;
+    let mut with_apps = 0_u64;
     let mut failed = 0_u64;
 
     for seed in options.seed..options.seed.saturating_add(count) {
         let sequence = options.actions.clone().unwrap_or_else(|| generate(seed));
         total += 1;
+        with_apps += u64::from(!sequence.apps.is_empty());
 
         if let Some(cluster) = &options.cluster {
+            let sequence = sequence.for_real_hosts();
             println!("seed {seed}: {sequence}");
             failed += u64::from(!run_real(cluster, &sequence)?);
         } else if let Some(violation) = simulate(&sequence)?.first() {
@@ -108,6 +127,6 @@ fn main() -> Result<ExitCode> {
         }
     }
 
-    println!("{failed} of {total} sequences failed in {:.0?}", started.elapsed());
+    println!("{failed} of {total} sequences failed in {:.0?}; {with_apps} had apps", started.elapsed());
     Ok(if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -1,7 +1,8 @@
 //! Turns actions into steps, and checks the invariants after each action. It goes on after a violation.
 
+use crate::app::Trait;
 use crate::hosts::{Host, Hosts, MASTERS, Observation, Shape, Step};
-use crate::invariants::{self, Safety, Violation};
+use crate::invariants::{self, AppSafety, Safety, Violation};
 use crate::ledger::Ledger;
 use crate::sequence::{Action, Sequence, Verb};
 use anyhow::Result;
@@ -15,12 +16,21 @@ const PARTITION_SECONDS: u64 = 45;
 /// Longer than the default toleration.
 const MASTER_OUTAGE_SECONDS: u64 = 305;
 const CLOCK_OFFSET_SECONDS: i64 = 7200;
+/// Longer than the default toleration, but shorter than Kubernetes takes to notice the outage and wait that long.
+const ABSENCE_SECONDS: u64 = 315;
+
+/// Paths in a node's cache.
+const POLICY_FILES: &[&str] = &["raftsman.io~policies"];
+const RECORD_FILES: &[&str] = &["raftsman.io~policies", "raftsman.io~restrictions"];
+const CACHE_FILES: &[&str] = &["position.json", "nodes", "namespaces", "persistentvolumeclaims", "persistentvolumes"];
 
 /// How much liveness a check expects.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
     DuringAction,
     AfterAction,
+    /// The cluster has no fault, so all apps serve.
+    Start,
     End,
 }
 
@@ -28,15 +38,21 @@ struct Operator<'a> {
     hosts: &'a mut dyn Hosts,
     ledger: Ledger,
     safety: Safety,
+    app_safety: AppSafety,
     previous: Observation,
     violations: &'a mut Vec<Violation>,
 }
 
 /// Adds each distinct violation to `violations`, which keeps them if a later step fails.
 pub fn run(sequence: &Sequence, hosts: &mut dyn Hosts, violations: &mut Vec<Violation>) -> Result<()> {
-    let ledger = Ledger::new(sequence.shape);
-    let mut operator =
-        Operator { hosts, ledger, safety: Safety::default(), previous: Observation::default(), violations };
+    let mut operator = Operator {
+        hosts,
+        ledger: Ledger::new(sequence.shape, &sequence.apps),
+        safety: Safety::default(),
+        app_safety: AppSafety::new(&sequence.apps),
+        previous: Observation::default(),
+        violations,
+    };
 
     operator.prepare(sequence)?;
     for action in &sequence.actions {
@@ -51,8 +67,14 @@ pub fn run(sequence: &Sequence, hosts: &mut dyn Hosts, violations: &mut Vec<Viol
 impl Operator<'_> {
     /// Takes the backup and the snapshots that later actions go back to.
     fn prepare(&mut self, sequence: &Sequence) -> Result<()> {
-        self.check(Phase::AfterAction)?;
+        let (late, early): (Vec<usize>, Vec<usize>) =
+            (0..sequence.apps.len()).partition(|index| sequence.apps[*index].has(Trait::Late));
+
+        self.deploy(&early)?;
         self.execute(&[Step::BackUp])?;
+        if !late.is_empty() {
+            self.deploy(&late)?;
+        }
 
         for host in self.ledger.hosts() {
             if sequence.actions.contains(&Action { verb: Verb::RollBack, host }) {
@@ -63,12 +85,23 @@ impl Operator<'_> {
         Ok(())
     }
 
+    fn deploy(&mut self, apps: &[usize]) -> Result<()> {
+        apps.iter().try_for_each(|index| self.execute(&[Step::Deploy(*index)]))?;
+        self.check(Phase::Start)
+    }
+
     fn finish(&mut self) -> Result<()> {
         while let Some(&host) = self.ledger.skewed.first() {
             self.reboot(&[host], &[Step::SetClock(host, 0)])?;
         }
 
+        self.execute_on(&self.ledger.full.clone(), Step::FreeDisk)?;
         self.power_on(&self.ledger.hosts())?;
+
+        if !self.ledger.apps.is_empty() && self.ledger.is_rewound {
+            self.check(Phase::AfterAction)?;
+            self.execute(&[Step::RemoveOrphans])?;
+        }
         self.check(Phase::End)
     }
 
@@ -77,11 +110,12 @@ impl Operator<'_> {
         let is_on = !ledger.off.contains(&host);
         let is_master = ledger.masters.contains(&host);
         let is_node = ledger.shape.nodes().contains(&host);
-        let is_healthy =
-            ledger.is_intact() && ledger.off.is_empty() && self.previous.served.len() == ledger.masters.len();
+        let all_serve = ledger.off.is_empty() && self.previous.served.len() == ledger.masters.len();
+        // A restore is the only damage that apps meet, and they must go on working after it.
+        let is_healthy = all_serve && (ledger.is_intact() || !ledger.apps.is_empty());
 
         match verb {
-            _ if !is_master && !is_node => false,
+            _ if (!is_master && !is_node) || !verb.suits(&ledger.apps) => false,
             Verb::On => !is_on,
             Verb::Off | Verb::Cut => is_on,
             Verb::EmptyStore => is_master,
@@ -91,7 +125,13 @@ impl Operator<'_> {
             Verb::Shrink => is_healthy && ledger.masters.len() > if ledger.shape == Shape::Both { 3 } else { 1 },
             Verb::Recover => is_master && ledger.is_intact() && ledger.masters.len() > 1,
             Verb::BreakStores | Verb::RecreatePods => is_healthy,
-            Verb::OutOfService | Verb::Partition | Verb::Outage => is_healthy && is_node,
+            Verb::OutOfService | Verb::Partition | Verb::Outage | Verb::Absence | Verb::Move => is_healthy && is_node,
+            Verb::StopAgent | Verb::PauseAgent => is_on && is_node,
+            Verb::TearPolicies | Verb::TearRecords | Verb::TearCache | Verb::LosePolicies => is_node,
+            // The store's own tests fill a master's disk.
+            Verb::Fill => is_node && !is_master && !ledger.full.contains(&host),
+            Verb::Free => ledger.full.contains(&host),
+            Verb::RemoveOrphans => is_healthy && ledger.is_rewound,
             _ => true,
         }
     }
@@ -155,7 +195,41 @@ impl Operator<'_> {
             Verb::Recover => self.reboot(&masters, &[Step::Recover(host)]),
             Verb::RecreatePods => self.execute(&[Step::RecreatePods, Step::Wait(5)]),
             Verb::OutOfService => self.execute(&[Step::PowerOff(host), Step::Wait(8), Step::DeclareOutOfService(host)]),
+            Verb::Absence => self.execute(&[Step::Cut(host), Step::Wait(ABSENCE_SECONDS), Step::Reconnect(host)]),
+            Verb::StopAgent => {
+                self.execute(&[Step::StopProcess(host)])?;
+                self.check(Phase::DuringAction)?;
+                self.execute(&[Step::StartProcess(host)])
+            }
+            Verb::PauseAgent => self.execute(&[Step::Pause(host), Step::Wait(PARTITION_SECONDS), Step::Resume(host)]),
+            Verb::Fill => self.execute(&[Step::FillDisk(host)]),
+            Verb::Free => self.execute(&[Step::FreeDisk(host)]),
+            Verb::TearPolicies => self.boot_without_masters(host, Step::Tear(host, POLICY_FILES)),
+            Verb::TearRecords => self.boot_without_masters(host, Step::Tear(host, RECORD_FILES)),
+            Verb::TearCache => self.boot_without_masters(host, Step::Tear(host, CACHE_FILES)),
+            Verb::LosePolicies => self.boot_without_masters(host, Step::Lose(host, POLICY_FILES)),
+            Verb::Move => self.move_pods(host),
+            Verb::RemoveOrphans => self.execute(&[Step::RemoveOrphans]),
         }
+    }
+
+    fn boot_without_masters(&mut self, node: Host, damage: Step) -> Result<()> {
+        let mut masters = self.ledger.masters.clone();
+        masters.retain(|master| *master != node && !self.ledger.off.contains(master));
+
+        self.execute_on(&masters, Step::StopProcess)?;
+        self.reboot(&[node], &[damage])?;
+        self.check(Phase::DuringAction)?;
+        self.execute_on(&masters, Step::StartProcess)
+    }
+
+    /// No successor starts before its predecessor has stopped, because Kubernetes would let the two share a volume.
+    fn move_pods(&mut self, target: Host) -> Result<()> {
+        let nodes = self.ledger.shape.nodes();
+
+        self.execute_on(nodes, Step::Cordon)?;
+        self.execute(&[Step::RecreatePods, Step::Wait(5), Step::Uncordon(target), Step::Wait(5)])?;
+        self.execute_on(nodes, Step::Uncordon)
     }
 
     fn power_cut(&mut self, first: Host, mut others: Vec<Host>) -> Result<()> {
@@ -210,6 +284,7 @@ impl Operator<'_> {
     fn execute(&mut self, steps: &[Step]) -> Result<()> {
         for step in steps {
             self.ledger.record(*step);
+            self.app_safety.record(*step, self.hosts.now()?);
             self.hosts.execute(*step)?;
         }
         Ok(())
@@ -224,6 +299,8 @@ impl Operator<'_> {
             seen = self.hosts.observe()?;
 
             let violations = self.safety.check(&self.ledger, &seen);
+            self.report(violations);
+            let violations = self.app_safety.check(&self.ledger, &seen, self.hosts.now()?);
             self.report(violations);
 
             unmet = self.check_liveness(phase, &seen)?;
@@ -246,6 +323,10 @@ impl Operator<'_> {
         if phase != Phase::DuringAction {
             unmet.extend(invariants::pods_run(&self.ledger, seen));
             unmet.extend(invariants::notices_lost_nodes(&self.ledger, seen));
+            unmet.extend(invariants::replicas_fail_over(&self.ledger, seen));
+        }
+        if matches!(phase, Phase::Start | Phase::End) {
+            unmet.extend(invariants::all_serve(&self.ledger, &seen.apps));
         }
         if phase == Phase::End && !invariants::is_healed(&self.ledger, seen) {
             unmet.extend(invariants::explains(&self.ledger, seen, &self.hosts.status()?));

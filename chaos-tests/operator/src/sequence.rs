@@ -1,5 +1,6 @@
 //! Generates, parses and shrinks sequences of actions.
 
+use crate::app::App;
 use crate::hosts::{Host, MASTERS, Shape};
 use anyhow::{Error, Result, anyhow};
 use clap::ValueEnum;
@@ -41,7 +42,60 @@ pub enum Verb {
     Recover,
     RecreatePods,
     OutOfService,
+
+    /// A node is without network for almost as long as Kubernetes tolerates.
+    Absence,
+    /// Stops a node's process, as a slow upgrade does.
+    StopAgent,
+    /// A node's agent hangs for longer than a fencing lease.
+    PauseAgent,
+    Fill,
+    Free,
+    /// While the masters are stopped, a node boots with empty files for its policies.
+    TearPolicies,
+    /// The same, and for its records of what they impose.
+    TearRecords,
+    /// The same, for its position in the stream and the objects that its pods refer to.
+    TearCache,
+    /// The files of its policies are missing instead.
+    LosePolicies,
+    /// Deletes all pods, and lets their successors start on this node if they can.
+    Move,
+    RemoveOrphans,
 }
+
+impl Verb {
+    fn is_only_for_apps(self) -> bool {
+        self as usize >= Self::Absence as usize
+    }
+
+    /// The other actions destroy disks or change the masters, which says nothing about a pod's owner or volume.
+    pub fn suits(self, apps: &[App]) -> bool {
+        if apps.is_empty() { !self.is_only_for_apps() } else { APP_VERBS.contains(&self) }
+    }
+}
+
+const APP_VERBS: [Verb; 19] = [
+    Verb::Off,
+    Verb::On,
+    Verb::PowerCut,
+    Verb::Cut,
+    Verb::Partition,
+    Verb::Outage,
+    Verb::Restore,
+    Verb::Recover,
+    Verb::Absence,
+    Verb::StopAgent,
+    Verb::PauseAgent,
+    Verb::Fill,
+    Verb::Free,
+    Verb::TearPolicies,
+    Verb::TearRecords,
+    Verb::TearCache,
+    Verb::LosePolicies,
+    Verb::Move,
+    Verb::RemoveOrphans,
+];
 
 /// The actions that decide which history a master holds.
 const HISTORY_VERBS: [Verb; 9] = [
@@ -58,6 +112,8 @@ const HISTORY_VERBS: [Verb; 9] = [
 
 /// One seed in this many concentrates on [`HISTORY_VERBS`].
 const HISTORY_SEED_INTERVAL: u64 = 5;
+/// One seed in this many has apps. Simulating one takes as long as hundreds of the others.
+const APP_SEED_INTERVAL: u64 = 50;
 
 /// An action that makes no sense when its turn comes is skipped, so that every part of a sequence is a sequence too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,15 +122,22 @@ pub struct Action {
     pub host: Host,
 }
 
-/// Written as `one,grow,reinstall:n1`: the shape, then the actions. The default host is `m1`.
+/// Written as `one,grow,reinstall:n1` or `three,job+empty-dir,cut:n1`: the shape, any apps, then the actions. The default
+/// host is `m1`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sequence {
     pub shape: Shape,
+    /// Without any, the cluster runs the fixed [`WORKLOADS`](crate::hosts::WORKLOADS).
+    pub apps: Vec<App>,
     pub actions: Vec<Action>,
 }
 
 impl Sequence {
     pub fn generate(seed: u64) -> Self {
+        if seed.is_multiple_of(APP_SEED_INTERVAL) {
+            return Self::generate_with_apps(seed);
+        }
+
         let mut rng = SimRng::new(seed);
         let shape = pick(&mut rng, Shape::value_variants());
 
@@ -83,7 +146,8 @@ impl Sequence {
         }
 
         // Few verbs per sequence, so that they repeat and combine.
-        let verbs: Vec<Verb> = (0..6).map(|_| pick(&mut rng, Verb::value_variants())).collect();
+        let suitable: Vec<Verb> = Verb::value_variants().iter().copied().filter(|verb| verb.suits(&[])).collect();
+        let verbs: Vec<Verb> = (0..6).map(|_| pick(&mut rng, &suitable)).collect();
         let mut hosts = [shape.masters(), shape.nodes()].concat();
         let mut actions = Vec::new();
 
@@ -100,7 +164,36 @@ impl Sequence {
             actions.push(Action { verb, host });
         }
 
-        Self { shape, actions }
+        Self { shape, apps: Vec::new(), actions }
+    }
+
+    pub fn generate_with_apps(seed: u64) -> Self {
+        let mut rng = SimRng::new(seed);
+        let shape = pick(&mut rng, Shape::value_variants());
+        let apps = (0..3).map(|_| App::generate(&mut rng)).collect();
+
+        let hosts = [shape.masters(), shape.nodes()].concat();
+        let mut actions = Vec::new();
+        for _ in 0..rng.range(3..7) {
+            let host = match rng.range(0..10) {
+                0..5 => shape.nodes()[0],
+                5..8 => pick(&mut rng, shape.nodes()),
+                _ => pick(&mut rng, &hosts),
+            };
+            actions.push(Action { verb: pick(&mut rng, &APP_VERBS), host });
+        }
+
+        // Orphans need both, in this order.
+        if rng.percent(40) {
+            actions.insert(0, Action { verb: Verb::Move, host: pick(&mut rng, shape.nodes()) });
+            actions.insert(rng.range(1..4) as usize, Action { verb: Verb::Restore, host: Host::M1 });
+        }
+
+        Self { shape, apps, actions }
+    }
+
+    pub fn for_real_hosts(self) -> Self {
+        Self { apps: self.apps.into_iter().map(App::for_real_hosts).collect(), ..self }
     }
 
     /// Two quorums need a grown cluster and mistakes on several masters, which a draw from all actions rarely gives.
@@ -113,26 +206,44 @@ impl Sequence {
             actions.push(Action { verb: pick(rng, &verbs), host: pick(rng, masters) });
         }
 
-        Self { shape, actions }
+        Self { shape, apps: Vec::new(), actions }
     }
 
-    /// Removes actions until the sequence needs each remaining one to fail.
+    /// Removes actions, apps and traits until the sequence needs each remaining one to fail.
     pub fn shrink(mut self, mut fails: impl FnMut(&Self) -> Result<bool>) -> Result<Self> {
-        let mut position = 0;
+        'shrinking: loop {
+            for shorter in self.shorter() {
+                if fails(&shorter)? {
+                    self = shorter;
+                    continue 'shrinking;
+                }
+            }
+            return Ok(self);
+        }
+    }
 
-        while position < self.actions.len() {
+    /// Each sequence that lacks one part of this one. The last app stays.
+    fn shorter(&self) -> Vec<Self> {
+        let mut all = Vec::new();
+        let mut add = |remove: &dyn Fn(&mut Self)| {
             let mut shorter = self.clone();
-            shorter.actions.remove(position);
+            remove(&mut shorter);
+            all.push(shorter);
+        };
 
-            if fails(&shorter)? {
-                self = shorter;
-                position = 0;
-            } else {
-                position += 1;
+        for position in 0..self.actions.len() {
+            add(&|sequence| _ = sequence.actions.remove(position));
+        }
+        for (index, app) in self.apps.iter().enumerate() {
+            if self.apps.len() > 1 {
+                add(&|sequence| _ = sequence.apps.remove(index));
+            }
+            for position in 0..app.traits.len() {
+                add(&|sequence| _ = sequence.apps[index].traits.remove(position));
             }
         }
 
-        Ok(self)
+        all
     }
 }
 
@@ -144,7 +255,7 @@ pub fn name(value: &impl ValueEnum) -> String {
     value.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
 }
 
-fn parse<T: ValueEnum>(text: &str) -> Result<T> {
+pub fn parse<T: ValueEnum>(text: &str) -> Result<T> {
     T::from_str(text, false).map_err(|_| {
         let names: Vec<String> = T::value_variants().iter().map(name).collect();
         anyhow!("{text:?} is not one of: {}", names.join(", "))
@@ -158,19 +269,26 @@ impl FromStr for Sequence {
         let mut words = text.split(',');
         let shape = parse(words.next().unwrap_or_default())?;
 
+        let mut apps = Vec::new();
         let mut actions = Vec::new();
         for word in words {
+            if word.contains('+') {
+                apps.push(word.parse()?);
+                continue;
+            }
+
             let (verb, host) = word.split_once(':').unwrap_or((word, "m1"));
             actions.push(Action { verb: parse(verb)?, host: parse(host)? });
         }
 
-        Ok(Self { shape, actions })
+        Ok(Self { shape, apps, actions })
     }
 }
 
 impl fmt::Display for Sequence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&name(&self.shape))?;
+        self.apps.iter().try_for_each(|app| write!(f, ",{app}"))?;
         self.actions.iter().try_for_each(|action| write!(f, ",{}:{}", name(&action.verb), name(&action.host)))
     }
 }

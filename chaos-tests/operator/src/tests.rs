@@ -1,3 +1,4 @@
+use crate::app::Trait;
 use crate::hosts::{Host, Hosts, Observation, Shape};
 use crate::invariants::{Invariant, Safety, is_healed, no_needless_stop};
 use crate::ledger::Ledger;
@@ -7,7 +8,7 @@ use crate::simulation::World;
 
 #[test]
 fn a_printed_sequence_replays() {
-    for sequence in (0..50).map(Sequence::generate) {
+    for sequence in (0..50).flat_map(|seed| [Sequence::generate(seed), Sequence::generate_with_apps(seed)]) {
         assert_eq!(sequence.to_string().parse::<Sequence>().unwrap(), sequence);
     }
     assert!("one,wipe:m9".parse::<Sequence>().is_err());
@@ -20,6 +21,14 @@ fn shrinking_keeps_only_what_a_failure_needs() {
 
     let shortest = sequence.shrink(|shorter| Ok(has(shorter, Verb::Grow) && has(shorter, Verb::Reinstall))).unwrap();
     assert_eq!(shortest.to_string(), "one,grow:m1,reinstall:m1");
+}
+
+#[test]
+fn shrinking_keeps_only_the_apps_and_traits_that_a_failure_needs() {
+    let sequence: Sequence = "one,job+nfs,bare+memory+tmp+tenant,cut:n1".parse().unwrap();
+
+    let shortest = sequence.shrink(|shorter| Ok(shorter.apps.iter().any(|app| app.has(Trait::Tenant)))).unwrap();
+    assert_eq!(shortest.to_string(), "one,bare+memory+tenant");
 }
 
 #[test]
@@ -44,6 +53,13 @@ fn sequences_of_former_faults_pass() {
         "three,cut:n1,late-disk:n1,delete-volume:n1",
         "both,break-stores:m2",
         "both,swap-disk,power-cut,wipe:m2,wipe:m3",
+        "three,stateful-set+host-path-claim,partition:n1",
+        "three,bare+empty-dir,deployment+empty-dir,absence:n1",
+        "three,stateful-set+empty-dir,deployment+memory,stop-agent:n1,pause-agent:n1",
+        "one,deployment+config-map+deny-ingress,move:n2,restore",
+        "one,deployment+local-path-claim,move:n1,restore",
+        "three,stateful-set+csi-claim,deployment+shared-path-claim,move:n2,restore",
+        "one,bare+config-map+deny-ingress,tear-policies:n1,tear-records:n1,lose-policies:n1",
     ] {
         let violations = simulate(&text.parse().unwrap()).unwrap();
         assert!(violations.is_empty(), "{text}: {violations:?}");
@@ -52,7 +68,7 @@ fn sequences_of_former_faults_pass() {
 
 #[test]
 fn tours_pass() {
-    for tour in (0..30).map(crate::tour::generate) {
+    for tour in (0..30).map(crate::tour::generate).chain((0..6).map(crate::tour::generate_with_apps)) {
         let violations = simulate(&tour).unwrap();
         assert!(violations.is_empty(), "{tour}: {violations:?}");
     }
@@ -60,7 +76,7 @@ fn tours_pass() {
 
 #[test]
 fn invariants_reject_a_split_cluster_with_twins_on_an_empty_volume() {
-    let ledger = Ledger::new(Shape::Three);
+    let ledger = Ledger::new(Shape::Three, &[]);
     let healthy = World::new(Shape::Three).observe().unwrap();
     let mut safety = Safety::default();
     assert!(is_healed(&ledger, &healthy) && safety.check(&ledger, &healthy).is_empty());

@@ -3,6 +3,7 @@
 //! Damage excuses later failures and rules out many actions. A tour therefore orders actions by the damage that they
 //! leave, so that it combines each harmless action with every later one. Three consecutive seeds cover all shapes.
 
+use crate::app::App;
 use crate::hosts::{Host, Shape};
 use crate::sequence::{Action, Sequence, Verb, pick};
 use raftsman_store::sim::SimRng;
@@ -40,6 +41,12 @@ const LASTING: [Verb; 8] = [
     Verb::ClockBehind,
 ];
 
+/// [`Verb::Absence`] is left out for its length too.
+const HARMLESS_TO_APPS: [Verb; 7] =
+    [Verb::Off, Verb::Cut, Verb::Partition, Verb::PauseAgent, Verb::Fill, Verb::TearPolicies, Verb::TearCache];
+
+const TEARS: [Verb; 4] = [Verb::TearPolicies, Verb::TearRecords, Verb::TearCache, Verb::LosePolicies];
+
 pub fn generate(seed: u64) -> Sequence {
     let mut rng = SimRng::new(seed);
     let shape = SHAPES[(seed % SHAPES.len() as u64) as usize];
@@ -59,7 +66,33 @@ pub fn generate(seed: u64) -> Sequence {
         }
     }
 
-    Sequence { shape, actions }
+    Sequence { shape, apps: Vec::new(), actions }
+}
+
+/// Takes six apps through all of [`HARMLESS_TO_APPS`], and then through a restore that leaves orphans.
+pub fn generate_with_apps(seed: u64) -> Sequence {
+    let mut rng = SimRng::new(seed);
+    let shape = SHAPES[(seed % SHAPES.len() as u64) as usize];
+    let apps = (0..6).map(|_| App::generate(&mut rng)).collect();
+    let home = shape.nodes()[0];
+
+    let mut verbs = HARMLESS_TO_APPS.to_vec();
+    verbs.sort_by_cached_key(|_| rng.next_u64());
+
+    let mut actions = Vec::new();
+    for verb in verbs {
+        actions.push(Action { verb, host: home });
+        match verb {
+            Verb::Off => actions.push(Action { verb: Verb::On, host: home }),
+            Verb::Fill => actions.extend([Verb::StopAgent, Verb::Free].map(|verb| Action { verb, host: home })),
+            _ => {}
+        }
+    }
+
+    let host = pick(&mut rng, shape.nodes());
+    actions.extend([Verb::Move, Verb::Restore, pick(&mut rng, &TEARS)].map(|verb| Action { verb, host }));
+
+    Sequence { shape, apps, actions }
 }
 
 /// The hosts on which the action is possible.

@@ -2,12 +2,16 @@
 //!
 //! The simulation supplies disks, reachability and time, and moves from one settled state to the next. It assumes that
 //! Raft, fencing leases, the container runtime and the rejection of a clone's connections work; the store's own
-//! simulation and the real operator test those.
+//! simulation and the real operator test those. Sequences with apps run on a [`Platform`], which adds real objects and
+//! controllers to such a [`World`].
 
 mod machine;
 mod masters;
 mod nodes;
+mod platform;
 mod pods;
+
+pub use platform::Platform;
 
 use crate::hosts::{Host, Hosts, MASTERS, Observation, Run, Served, Shape, Step};
 use anyhow::Result;
@@ -157,6 +161,19 @@ impl Hosts for World {
                 self.recreate_pods(None);
             }
             Step::DeclareOutOfService(host) => self.recreate_pods(Some(host)),
+            Step::StopProcess(host) => self.machine(host).is_running = false,
+            Step::StartProcess(host) => self.start(host),
+            // These concern only apps.
+            Step::Deploy(_)
+            | Step::Pause(_)
+            | Step::Resume(_)
+            | Step::FillDisk(_)
+            | Step::FreeDisk(_)
+            | Step::Tear(..)
+            | Step::Lose(..)
+            | Step::Cordon(_)
+            | Step::Uncordon(_)
+            | Step::RemoveOrphans => {}
         }
 
         Ok(())
@@ -188,6 +205,10 @@ impl Hosts for World {
             seen.runs.extend(machine.containers.iter().flatten().map(|container| container.run));
         }
         Ok(seen)
+    }
+
+    fn now(&mut self) -> Result<u64> {
+        Ok(self.now.unsigned_abs() * 1000)
     }
 
     fn status(&mut self) -> Result<Vec<String>> {

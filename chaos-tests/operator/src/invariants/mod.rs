@@ -1,5 +1,14 @@
 //! Judges observations. Safety must hold in every one; liveness in some one before the operator's timeout.
 
+mod apps;
+mod data;
+mod isolation;
+#[cfg(test)]
+mod tests;
+mod writers;
+
+pub use apps::{AppSafety, all_serve, replicas_fail_over};
+
 use crate::hosts::{Observation, Run, WORKLOADS, Workload};
 use crate::ledger::Ledger;
 
@@ -13,6 +22,9 @@ pub enum Invariant {
     NoticesLostNode,
     FailsOver,
     HealsOrExplains,
+    NoDataLost,
+    NoDeniedConnection,
+    OneWriter,
 }
 
 #[derive(Debug)]
@@ -102,7 +114,7 @@ pub fn no_needless_stop(ledger: &Ledger, before: &Observation, seen: &Observatio
 
 /// A stateless pod runs while its node does, and a fenced pod survives the loss of one host.
 pub fn pods_run(ledger: &Ledger, seen: &Observation) -> Option<Violation> {
-    if !ledger.is_intact() {
+    if !ledger.is_intact() || !ledger.apps.is_empty() {
         return None;
     }
     if !ledger.off.contains(&ledger.shape.nodes()[0]) && !seen.is_live(Workload::Pinned) {
@@ -123,10 +135,11 @@ pub fn notices_lost_nodes(ledger: &Ledger, seen: &Observation) -> Option<Violati
 
 pub fn is_healed(ledger: &Ledger, seen: &Observation) -> bool {
     let is_new_cluster = ledger.may_be_new_cluster() && seen.runs.is_empty();
+    let has_fixed_workloads = ledger.apps.is_empty() && !is_new_cluster;
 
     seen.served.len() == ledger.masters.len()
         && ledger.shape.nodes().iter().all(|node| seen.ready_nodes.contains(node))
-        && (is_new_cluster || WORKLOADS.iter().all(|workload| seen.is_live(*workload)))
+        && (!has_fixed_workloads || WORKLOADS.iter().all(|workload| seen.is_live(*workload)))
 }
 
 /// For a cluster that has not healed. Advice is enough only if the operator has destroyed data.
@@ -139,7 +152,8 @@ pub fn explains(ledger: &Ledger, seen: &Observation, status: &[String]) -> Optio
     }
 
     let serving: Vec<_> = seen.served.iter().map(|served| served.master).collect();
-    let stopped: Vec<_> = WORKLOADS.into_iter().filter(|workload| !seen.is_live(*workload)).collect();
+    let is_stopped = |workload: &Workload| ledger.apps.is_empty() && !seen.is_live(*workload);
+    let stopped: Vec<_> = WORKLOADS.into_iter().filter(is_stopped).collect();
     let detail = format!("serving {serving:?}, ready {:?}, stopped {stopped:?}; status: {status:#?}", seen.ready_nodes);
     Some(Invariant::HealsOrExplains.violated(detail))
 }
