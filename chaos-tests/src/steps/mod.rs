@@ -86,6 +86,7 @@ mod scheduler_profiles;
 mod scheduling;
 mod seaweedfs;
 mod service_accounts;
+mod short_outage;
 mod smoke;
 mod stateful_set;
 mod static_pod;
@@ -314,6 +315,7 @@ fn losses() -> Vec<(&'static str, Step)> {
         ("rolling: all masters restart and no request fails", vip::rolling_restart),
         ("statefulset: a lost node keeps its identity", stateful_set::lost_node),
         ("node loss: pods move, and the Service drops their endpoints", node_loss::pods_rescheduled),
+        ("node loss: a stopped agent or a short cut costs no emptyDir", short_outage::keeps_empty_dir),
         ("log retention: lines outlive an agent, their pod and their node", log_retention::outlives_pod_and_node),
         ("log shipping: rsyslog gets each line once", log_shipping::to_rsyslog),
         ("load balancer: an address survives the loss of its node", load_balancer::failover),

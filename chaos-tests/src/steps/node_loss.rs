@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Within this time a lost node's pods run elsewhere and are removed from all Services.
-const MAX_RECOVERY_TIME: Duration = Duration::from_secs(10);
+pub(super) const MAX_RECOVERY_TIME: Duration = Duration::from_secs(10);
 
 pub(super) fn manifest(name: &str, replicas: u8) -> String {
     format!(
