@@ -69,7 +69,11 @@ impl State {
             }
             (_, "", _) => return Err((StatusCode::NOT_IMPLEMENTED, "NotImplemented")),
             ("GET", _, None) => {
-                return self.objects.get(key).cloned().map(Response::new).ok_or((StatusCode::NOT_FOUND, "NoSuchKey"));
+                let content = self.objects.get(key).cloned().ok_or((StatusCode::NOT_FOUND, "NoSuchKey"))?;
+                let range = request.headers.get("range").and_then(|range| range.to_str().ok());
+                return range
+                    .map_or(Some(Response::new(content.clone())), |range| part_of(&content, range))
+                    .ok_or((StatusCode::RANGE_NOT_SATISFIABLE, "InvalidRange"));
             }
             ("PUT", _, None) => self.store(key, body),
             ("DELETE", _, None) => drop(self.objects.remove(key)),
@@ -129,6 +133,14 @@ impl State {
 
         text(format!(r#"<ListBucketResult xmlns="http://s3.amazonaws.com/doc/2006-03-01/">{xml}</ListBucketResult>"#))
     }
+}
+
+fn part_of(content: &Bytes, range: &str) -> Option<Response<Bytes>> {
+    let (first, last) = range.strip_prefix("bytes=")?.split_once('-')?;
+    let first = first.parse().ok().filter(|first| *first < content.len())?;
+    let last = last.parse::<usize>().ok()?.min(content.len() - 1);
+
+    Response::builder().status(StatusCode::PARTIAL_CONTENT).body(content.slice(first..=last)).ok()
 }
 
 fn text(body: String) -> Response<Bytes> {

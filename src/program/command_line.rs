@@ -56,7 +56,7 @@ pub enum Command {
         /// The request, as JSON
         request: String,
     },
-    /// Restore a backup as the first master of a new cluster
+    /// Restore a backup as the first master of a new cluster, or restore the data of a claim
     Restore(raftsman_cli::backup::RestoreOptions),
     /// Rebuild the cluster from one surviving master after a permanent loss of quorum
     Recover(raftsman_cli::backup::RecoverOptions),

@@ -4,6 +4,10 @@ use super::serve::load_host_config;
 use std::process::ExitCode;
 
 pub async fn restore(options: raftsman_cli::backup::RestoreOptions) -> anyhow::Result<ExitCode> {
+    if options.volume.is_requested() {
+        return options.volume.run().await;
+    }
+
     let config = options.config.as_deref().map(load_host_config).transpose()?;
     let passphrases = config.as_ref().map(raftsman_master::ScheduledBackups::passphrases).unwrap_or_default();
     let backup = options.unlock(config.as_ref().and_then(|config| config.backup.as_ref()), passphrases).await?;
@@ -18,6 +22,11 @@ pub async fn restore(options: raftsman_cli::backup::RestoreOptions) -> anyhow::R
             restored.revision,
             restored.epoch
         );
+        if backup.has_volumes {
+            raftsman_client::outln!(
+                "new nodes then get their volumes; `raftsman restore --volumes` shows the progress"
+            );
+        }
     }
 
     Ok(ExitCode::SUCCESS)

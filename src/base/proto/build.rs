@@ -13,6 +13,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "tunnel",
         "logs",
         "log_search",
+        "volume_jobs",
     ]
     .map(|name| format!("raftsman/v1/{name}"));
     let others = [

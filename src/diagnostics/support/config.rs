@@ -26,7 +26,7 @@ const SHOWN: &[(&str, &str)] = &[
     ("authentication.jwt.claimMappings", "username.claim username.prefix groups.claim groups.prefix uid.claim"),
     ("audit", "policyFile log.path log.maxSize log.maxAge log.maxBackups"),
     ("audit.webhook", "configFile batchMaxSize batchMaxWait"),
-    ("backup", "enabled every keep dir passphraseFile allowUnencrypted"),
+    ("backup", "enabled every keep dir passphraseFile allowUnencrypted volumes freezeTimeout"),
     ("backup.s3", "bucket prefix endpoint region pathStyle caFile credentialsFile keep allowUnencrypted"),
     ("logs", "enabled maxAge maxSize maxCopyRate"),
     ("logs.sinks", "name type index sources namespaces excludeNamespaces multiline gzip"),

@@ -2,7 +2,7 @@
 //!
 //! The two destinations have separate tasks, schedules and retention, so a failure of one does not affect the other.
 //! Each backup is written from a linearizable view: a master without quorum neither writes nor deletes any.
-//! The file format is in `raftsman_backup`.
+//! The file format is in `raftsman_backup`. The data of volumes takes another way: see [`VolumeBackups`].
 
 mod content;
 mod directory;
@@ -14,8 +14,10 @@ mod s3;
 mod status;
 #[cfg(test)]
 mod tests;
+mod volumes;
 
 pub use status::{BackupAge, BackupStatus};
+pub use volumes::VolumeBackups;
 
 use content::{Content, Encryption};
 use directory::Directory;
@@ -85,12 +87,11 @@ impl ScheduledBackups {
         }
 
         let context = Context { store, clock, status: status.clone(), tasks };
-        let policy = Policy {
-            interval: backup.interval(),
-            ramps_up: backup.every.is_none(),
-            keep: backup.kept_backups(),
-            max_bytes: u64::MAX,
-        };
+        let mut policy = Policy::from_config(&backup);
+        if backup.covers_volumes() {
+            // A backup follows each one of the volumes, which keeps the schedule. This is for when those are late.
+            policy = Policy { interval: policy.interval + policy.interval / 4, ramps_up: false, ..policy };
+        }
 
         // A configured directory gets the passphrase or, with the consent that validation asks for, nothing. It never gets
         // this master's key, which would be lost when the backup is needed.

@@ -5,6 +5,7 @@ use crate::directory::{Directory, GuardedWriter};
 use crate::error::{FileError, LocalError};
 use crate::plan::{Plan, Policy, Stored, elapsed, plan};
 use crate::status::Destination;
+use crate::volumes::{KnownRun, runs_changed};
 use crate::{Context, QUORUM_RETRY_DELAY, blocking};
 use raftsman_backup::{BackupFile, BackupNames, write_file, write_view};
 use raftsman_master_base::ClusterIdentity;
@@ -36,6 +37,7 @@ pub(crate) struct LocalBackups {
     is_own: BTreeMap<String, bool>,
     /// That of the newest backup, once it is known.
     key_material: Option<KeyMaterial>,
+    volume_run: KnownRun,
     /// Monotonic time of this process's last backup.
     last_write: Option<Duration>,
     /// Monotonic time since which a follower has left a due backup to the leader.
@@ -63,6 +65,7 @@ impl LocalBackups {
             policy,
             is_own: BTreeMap::new(),
             key_material: None,
+            volume_run: KnownRun::default(),
             last_write: None,
             yielding_since: None,
         }
@@ -74,7 +77,9 @@ impl LocalBackups {
         let _ = tokio::time::timeout(READY_TIMEOUT, health.wait_for(|health| health.ready)).await;
         ClusterIdentity::wait_until_known(&*self.context.store).await;
 
+        let store = self.context.store.clone();
         loop {
+            let volumes_changed = runs_changed(&*store);
             let result = self.run_once().await;
             let failure = result.as_ref().err().map(ToString::to_string);
             if let Some(reason) = &failure {
@@ -82,7 +87,7 @@ impl LocalBackups {
             }
 
             self.context.tasks.report("the scheduled backup", failure);
-            tokio::time::sleep(result.unwrap_or(POLL_INTERVAL).min(POLL_INTERVAL)).await;
+            let _ = tokio::time::timeout(result.unwrap_or(POLL_INTERVAL).min(POLL_INTERVAL), volumes_changed).await;
         }
     }
 
@@ -100,7 +105,9 @@ impl LocalBackups {
         let removed = self.delete(std::mem::take(&mut scan.abandoned)).await;
 
         let material = self.content.key_material().await?;
-        if scan.plan.wait.is_zero() || self.keys_have_changed(&scan.plan, &material).await? {
+        let volume_run = KnownRun::latest(&view);
+        let is_due = scan.plan.wait.is_zero() || volume_run.is_missing_from(&scan.plan, &self.volume_run);
+        if is_due || self.keys_have_changed(&scan.plan, &material).await? {
             let name = self.names.at(self.context.clock.time());
             let expected_bytes = scan.plan.newest.map_or(0, |newest| newest.bytes);
 
@@ -117,6 +124,7 @@ impl LocalBackups {
         }
 
         self.key_material = Some(material);
+        self.volume_run = volume_run;
         self.delete(scan.plan.delete).await?;
         removed.map(|()| scan.plan.wait)
     }

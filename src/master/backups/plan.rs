@@ -3,6 +3,7 @@
 
 use jiff::Timestamp;
 use raftsman_backup::newest_first;
+use raftsman_config::BackupConfig;
 use std::time::Duration;
 
 /// A backup may be dated this far ahead, by another master's clock, and still count as the newest.
@@ -21,6 +22,13 @@ pub(crate) struct Policy {
     pub(crate) keep: usize,
     /// Their total size. The newest is kept even if it is larger.
     pub(crate) max_bytes: u64,
+}
+
+impl Policy {
+    pub(crate) fn from_config(config: &BackupConfig) -> Self {
+        let ramps_up = config.every.is_none();
+        Self { interval: config.interval(), ramps_up, keep: config.kept_backups(), max_bytes: u64::MAX }
+    }
 }
 
 /// One of this cluster's backups.

@@ -7,6 +7,7 @@ use crate::content::{Content, KeyMaterial};
 use crate::error::{BucketError, Defect, VerifyError};
 use crate::plan::{Plan, Policy, Stored, plan};
 use crate::status::Destination;
+use crate::volumes::{KnownRun, runs_changed};
 use crate::{Context, QUORUM_RETRY_DELAY, blocking};
 use bytes::Bytes;
 use jiff::Timestamp;
@@ -44,6 +45,7 @@ pub(crate) struct S3Backups {
     verified: Option<String>,
     /// That of the newest backup, once it is known in this term.
     key_material: Option<KeyMaterial>,
+    volume_run: KnownRun,
     /// The keys of damaged objects that may still exist. Retention does not count them.
     damaged: BTreeSet<String>,
 }
@@ -52,7 +54,17 @@ impl S3Backups {
     pub(crate) fn new(context: Context, content: Content, config: S3Config, policy: Policy) -> Self {
         let names = BackupNames::new(&content.source.cluster);
         let policy = Policy { keep: config.keep.unwrap_or(policy.keep), ..policy };
-        Self { context, content, config, names, policy, verified: None, key_material: None, damaged: BTreeSet::new() }
+        Self {
+            context,
+            content,
+            config,
+            names,
+            policy,
+            verified: None,
+            key_material: None,
+            volume_run: KnownRun::default(),
+            damaged: BTreeSet::new(),
+        }
     }
 
     /// A backup in progress is completed even if leadership ends, since it remains valid.
@@ -61,9 +73,11 @@ impl S3Backups {
 
         let mut leadership = self.context.store.leadership();
         let mut retry_delay = FIRST_RETRY_DELAY;
+        let store = self.context.store.clone();
         while leadership.wait_for(|now| now.leading.is_some()).await.is_ok() {
             self.context.status.watch(Destination::S3);
             let location = format!("s3://{}/{}", self.config.bucket, self.config.key_prefix());
+            let volumes_changed = runs_changed(&*store);
             let result = self.run_once().await;
             self.context.tasks.report(TASK, result.as_ref().err().map(|error| format!("{location}: {error}")));
 
@@ -80,7 +94,11 @@ impl S3Backups {
                 }
             };
 
-            if tokio::time::timeout(wait, leadership.wait_for(|now| now.leading.is_none())).await.is_ok() {
+            let is_deposed = tokio::select! {
+                _ = leadership.wait_for(|now| now.leading.is_none()) => true,
+                _ = tokio::time::timeout(wait, volumes_changed) => false,
+            };
+            if is_deposed {
                 self.context.status.forget(Destination::S3);
                 self.context.tasks.report(TASK, None);
                 self.verified = None;
@@ -112,6 +130,8 @@ impl S3Backups {
         };
 
         let material = self.content.key_material().await?;
+        let volume_run = KnownRun::latest(&self.context.store.view());
+        let is_due = is_due || volume_run.is_missing_from(&plan, &self.volume_run);
         if is_due || self.key_material.as_ref().is_some_and(|previous| *previous != material) {
             let Some(view) = self.context.linearizable_view().await else { return Ok(QUORUM_RETRY_DELAY) };
             let now = self.context.clock.time();
@@ -132,6 +152,7 @@ impl S3Backups {
         }
 
         self.key_material = Some(material);
+        self.volume_run = volume_run;
         for key in plan.delete.iter().chain(&self.damaged).filter(|key| self.verified.as_ref() != Some(*key)) {
             let deleted = bucket.delete(key).await;
             deleted.map_err(|source| BucketError::Delete { key: key.clone(), source: Box::new(source) })?;

@@ -13,6 +13,10 @@ use std::time::Duration;
 /// A backup is overdue once it is late by half its interval, and at least by this.
 const MIN_GRACE_PERIOD: Duration = Duration::from_secs(300);
 
+pub(crate) fn max_age(interval: Duration) -> Duration {
+    interval.saturating_add(MIN_GRACE_PERIOD.max(interval / 2))
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Destination {
     Local,
@@ -62,7 +66,7 @@ impl BackupStatus {
 
     /// Empty if backups are disabled.
     pub fn ages(&self) -> Vec<BackupAge> {
-        let max_age = self.interval.saturating_add(MIN_GRACE_PERIOD.max(self.interval / 2));
+        let max_age = max_age(self.interval);
         let age = |(destination, entry): (&Destination, &Entry)| {
             let age = entry.newest.map(|time| elapsed(time, self.clock.time()));
             let waited = self.clock.mono().saturating_sub(entry.since);

@@ -10,6 +10,9 @@ use raftsman_state::Resource;
 /// a dot.
 pub const ADDONS: &str = "raftsman/addons";
 
+/// The store's table for the repositories of volume backups, with their passwords.
+pub const VOLUME_REPOSITORIES: &str = "raftsman/volume-repositories";
+
 /// The resources to encrypt. Built-in ones may be named as in kubectl: `secret`, `cm`, `deployments`.
 ///
 /// A name that matches nothing does not stop the master, because its CRD may be created later.
@@ -31,7 +34,7 @@ pub fn resources(config: &EncryptionConfig) -> Vec<Resource> {
 
     // Add-on manifests and a federation's Works may contain Secrets.
     if resources.contains(&Resource::from("secrets")) {
-        resources.extend([Resource::from(ADDONS), WORKS.clone()]);
+        resources.extend([Resource::from(ADDONS), WORKS.clone(), Resource::from(VOLUME_REPOSITORIES)]);
     }
 
     resources
@@ -40,7 +43,9 @@ pub fn resources(config: &EncryptionConfig) -> Vec<Resource> {
 /// Whether objects are stored under this resource, given as `secrets` or `example.com/widgets`.
 pub fn is_stored(kinds: &Kinds, resource: &str) -> bool {
     let resource = Resource::from(resource);
-    resource.as_str() == ADDONS || resource == *WORKS || kinds.stored(resource.group(), resource.plural()).is_some()
+    [ADDONS, VOLUME_REPOSITORIES].contains(&resource.as_str())
+        || resource == *WORKS
+        || kinds.stored(resource.group(), resource.plural()).is_some()
 }
 
 #[cfg(test)]
@@ -56,7 +61,7 @@ mod tests {
     fn every_spelling_of_a_built_in_resource_encrypts_it() {
         assert_eq!(
             resolved(&["secret", "secrets.v1", "cm"]),
-            ["secrets", "secrets", "configmaps", ADDONS, WORKS.as_str()]
+            ["secrets", "secrets", "configmaps", ADDONS, WORKS.as_str(), VOLUME_REPOSITORIES]
         );
         assert_eq!(resolved(&["deployments", "events.events.k8s.io"]), ["apps/deployments", "events"]);
         assert_eq!(resolved(&["widgets.example.com"]), ["example.com/widgets"]);
@@ -66,7 +71,7 @@ mod tests {
     #[test]
     fn a_typo_leaves_secrets_encrypted_and_is_reported() {
         let names = resolved(&["secrts"]);
-        assert_eq!(names, ["secrts", "secrets", ADDONS, WORKS.as_str()]);
+        assert_eq!(names, ["secrts", "secrets", ADDONS, WORKS.as_str(), VOLUME_REPOSITORIES]);
         assert_eq!([0, 1, 2, 3].map(|at| is_stored(Kinds::built_in(), &names[at])), [false, true, true, true]);
     }
 }

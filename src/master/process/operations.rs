@@ -5,6 +5,7 @@ use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::{Operation, Operations};
 use raftsman_logs::search::Coordinator;
 use raftsman_master_admin::{MemberOperations, SupportOperations};
+use raftsman_master_backups::VolumeBackups;
 use raftsman_master_federation::Federation;
 use raftsman_util::metrics::Registry;
 use raftsman_util::panic_guard;
@@ -12,6 +13,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
+#[derive(Default)]
 pub struct MasterOperations {
     /// Stops the process. Set only if a service manager will restart it.
     pub stop: Option<CancellationToken>,
@@ -22,6 +24,7 @@ pub struct MasterOperations {
     /// `None` if the cluster keeps no logs.
     pub log_search: Option<Arc<Coordinator>>,
     pub federation: Option<Arc<Federation>>,
+    pub volume_backups: Option<Arc<VolumeBackups>>,
 }
 
 #[async_trait::async_trait]
@@ -59,6 +62,10 @@ impl Operations for MasterOperations {
             },
             (_, ["federation", ..]) => match &self.federation {
                 Some(federation) => Ok(federation.execute(&operation).await?.map(|body| (200, body))),
+                None => Ok(None),
+            },
+            (_, ["volume-backups" | "volume-restores", ..]) => match &self.volume_backups {
+                Some(backups) => Ok(backups.execute(&operation).await?.map(|body| (200, body))),
                 None => Ok(None),
             },
             _ => match &self.members {
@@ -100,8 +107,7 @@ mod tests {
     #[test]
     fn panics_are_counted_by_part() {
         panic_guard::catch("a part of the test", "", || assert!(always_false(), "as the test wants it"));
-        let text =
-            MasterOperations { stop: None, members: None, support: None, log_search: None, federation: None }.metrics();
+        let text = MasterOperations::default().metrics();
         assert!(text.contains("\nraftsman_panics_total{part=\"a part of the test\"} 1\n"), "{text}");
     }
 
@@ -111,20 +117,11 @@ mod tests {
 
     #[tokio::test]
     async fn restarts_only_under_a_service_manager() {
-        let error = MasterOperations { stop: None, members: None, support: None, log_search: None, federation: None }
-            .execute(restart())
-            .await
-            .unwrap_err();
+        let error = MasterOperations::default().execute(restart()).await.unwrap_err();
         assert!(error.message.contains("raftsman host restart"), "{}", error.message);
 
         let stop = CancellationToken::new();
-        let operations = MasterOperations {
-            stop: Some(stop.clone()),
-            members: None,
-            support: None,
-            log_search: None,
-            federation: None,
-        };
+        let operations = MasterOperations { stop: Some(stop.clone()), ..MasterOperations::default() };
 
         let get = Operation { method: "GET".parse().unwrap(), ..restart() };
         assert_eq!(operations.execute(get).await.unwrap(), None);

@@ -2,7 +2,7 @@
 
 use raftsman_apimachinery::duration;
 use serde::{Deserialize, Serialize};
-use std::path::PathBuf;
+use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
 
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(6 * 3600);
@@ -12,6 +12,9 @@ const DEFAULT_KEPT_BACKUPS: usize = 12;
 const MIN_BACKUP_INTERVAL: Duration = Duration::from_secs(60);
 
 const MAX_KEPT_BACKUPS: usize = 10_000;
+
+const DEFAULT_FREEZE_TIMEOUT: Duration = Duration::from_secs(10);
+const FREEZE_TIMEOUTS: std::ops::RangeInclusive<Duration> = Duration::from_secs(2)..=Duration::from_secs(600);
 
 /// `backup`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,6 +43,13 @@ pub struct BackupConfig {
     /// The leader also uploads backups to this object store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub s3: Option<S3Config>,
+    /// Also back up the data of `local-path` volumes, to `s3` or else to `dir`, which all masters must then share. Needs
+    /// `passphraseFile`, and `restic` on every host.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub volumes: bool,
+    /// The longest time for which a backup of volumes freezes a pod. Defaults to `10s`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub freeze_timeout: Option<Interval>,
 }
 
 /// `backup.s3`: a bucket in an S3-compatible object store.
@@ -84,6 +94,41 @@ impl BackupConfig {
 
     pub fn kept_backups(&self) -> usize {
         self.keep.unwrap_or(DEFAULT_KEPT_BACKUPS)
+    }
+
+    pub fn covers_volumes(&self) -> bool {
+        self.is_enabled() && self.volumes
+    }
+
+    pub fn freeze_timeout(&self) -> Duration {
+        self.freeze_timeout.map_or(DEFAULT_FREEZE_TIMEOUT, |timeout| timeout.0)
+    }
+
+    /// Returns the validation errors of the settings for volumes, each prefixed with its field.
+    pub fn validate_volumes(&self, data_dir: &Path) -> Vec<String> {
+        let mut problems = Vec::new();
+        if !FREEZE_TIMEOUTS.contains(&self.freeze_timeout()) {
+            problems.push("backup.freezeTimeout: must be between 2s and 10m".to_owned());
+        }
+        if !self.covers_volumes() {
+            return problems;
+        }
+
+        if self.passphrase_file.is_none() {
+            problems
+                .push("backup.volumes: needs backup.passphraseFile, because volume data is always encrypted".into());
+        }
+
+        let is_outside =
+            |dir: &PathBuf| !dir.starts_with(data_dir) && dir.components().all(|part| part != Component::ParentDir);
+        if self.s3.is_none() && !self.dir.as_ref().is_some_and(is_outside) {
+            problems.push(format!(
+                "backup.volumes: needs backup.s3, or a backup.dir outside dataDir ({}) that all masters share",
+                data_dir.display()
+            ));
+        }
+
+        problems
     }
 
     /// Whether backups in `dir` would be unencrypted without consent.
@@ -259,6 +304,26 @@ mod tests {
             ["{ dir: /b, passphraseFile: /p }", "{ dir: /b, allowUnencrypted: true }", "{ dir: /b, enabled: false }"]
         {
             assert_eq!(parse(text).unwrap().validate(), Vec::<String>::new());
+        }
+    }
+
+    #[test]
+    fn volumes_need_a_passphrase_and_a_destination_that_outlives_the_master() {
+        let problems = |fields: &str| {
+            parse(&format!("{{ volumes: true, {fields} }}")).unwrap().validate_volumes(Path::new("/data")).join("; ")
+        };
+
+        for accepted in ["passphraseFile: /p, dir: /data2", "passphraseFile: /p, s3: { bucket: b }", "enabled: false"] {
+            assert_eq!(problems(accepted), "");
+        }
+        for (fields, expected) in [
+            ("dir: /b, allowUnencrypted: true", "needs backup.passphraseFile"),
+            ("passphraseFile: /p", "outside dataDir"),
+            ("passphraseFile: /p, dir: /data/b", "outside dataDir"),
+            ("passphraseFile: /p, dir: /b/../data", "outside dataDir"),
+            ("passphraseFile: /p, dir: /b, freezeTimeout: 1h", "backup.freezeTimeout"),
+        ] {
+            assert!(problems(fields).contains(expected), "{fields}: {}", problems(fields));
         }
     }
 

@@ -246,6 +246,7 @@ impl HostConfig {
         problems.extend(self.audit.iter().flat_map(AuditConfig::validate));
         problems.extend(self.scheduler.iter().flat_map(SchedulerConfig::validate));
         problems.extend(self.backup.iter().flat_map(BackupConfig::validate));
+        problems.extend(self.backup.iter().flat_map(|backup| backup.validate_volumes(&self.data_dir)));
         problems.extend(self.encryption.validate());
         problems.extend(self.logs.iter().flat_map(LogsConfig::validate));
 

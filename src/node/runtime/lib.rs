@@ -13,6 +13,7 @@ pub mod faults;
 mod hex;
 mod images;
 pub mod interface;
+mod jail;
 mod pods;
 mod preflight;
 mod remote;
@@ -23,7 +24,8 @@ mod watch;
 
 pub use confined::{CONFINED_GID, EXIT_NOT_FOUND, WORK_DIR, confined_command};
 pub use images::{ImageStore, ImageStoreConfig, SELF_IMAGE};
-pub use pods::{LocalPods, PodsConfig, discard_spilled_records, has_app_armor, purge};
+pub use jail::{Bind, jailed_command};
+pub use pods::{FrozenPod, LocalPods, PodsConfig, discard_spilled_records, has_app_armor, purge};
 pub use preflight::{check_kernel, has_user_namespaces, preflight};
 pub use remote::{NFS_CLIENT_VARIABLE, RemoteMount, mount_remote};
 pub use subpath::{mount_subpath, read_subpath};

@@ -27,6 +27,8 @@ pub struct Directories {
     pub(crate) mounted: Mutex<BTreeSet<(String, PathBuf)>>,
     /// The names of the directories that were missing or emptied at the last attempt to mount them.
     pub(crate) lost: Mutex<BTreeSet<String>>,
+    /// The names of the directories that are being restored from a backup.
+    pub(crate) restoring: Mutex<BTreeSet<String>>,
     /// The directory that is being deleted, which no pod may mount meanwhile.
     deleting: Mutex<Option<String>>,
     changed: Notify,
@@ -192,6 +194,7 @@ impl VolumeHost {
         let mut names: BTreeSet<String> =
             directories.filter_map(|entry| entry.file_name().into_string().ok()).collect();
         names.remove("lost+found");
+        names.remove(crate::backups::WORK_DIRECTORY);
 
         let previous = self.directories.orphans.lock().clone().unwrap_or_default();
         let cache = cache.read();

@@ -5,6 +5,7 @@
 //! and never calls the masters: the agent (`node`) passes in the cached objects and the pod's [`credentials`].
 
 mod atomic_writer;
+mod backups;
 mod blocking;
 mod certificate;
 mod claim;
@@ -44,6 +45,7 @@ mod token;
 mod trust_bundle;
 mod usage;
 
+pub use backups::{DirectoryState, Restoring};
 pub use claim::{has_csi_volumes, has_fenceable_volumes, token_requests, waiting_for};
 pub use csi::{CsiDrivers, CsiError, FencingError, FencingOutcome, PluginHandler, PodFencing, maintain_volumes};
 pub use devices::{BoundDevice, devices};

@@ -18,6 +18,10 @@ pub enum DirectoryError {
     Emptied { path: PathBuf, volume: String },
     #[error("directory {path} is being deleted")]
     BeingDeleted { path: PathBuf },
+    #[error(
+        "persistentvolume {volume} is being restored from a backup; `raftsman restore --volumes` shows the progress"
+    )]
+    BeingRestored { volume: String },
     #[error("directory {path} is still mounted")]
     StillMounted { path: PathBuf },
     #[error("directory {handle} is in use by pod {pod}")]
@@ -26,7 +30,7 @@ pub enum DirectoryError {
 
 fn remedy_for_loss(volume: &str) -> String {
     format!(
-        "mount its disk or restore it, or accept the loss and start with an empty volume: \
+        "mount its disk or restore it (see `raftsman restore --volumes` and `--claim`), or accept the loss and start with an empty volume: \
          kubectl annotate pv {volume} {DIRECTORY_CREATED}-"
     )
 }
@@ -59,6 +63,10 @@ impl Volume for LocalPath {
             .ok_or_else(|| InvalidVolume::Handle { handle: self.handle.clone() })?;
         if context.host.directories.is_being_deleted(&self.handle) {
             return Err(DirectoryError::BeingDeleted { path: dir }.into());
+        }
+
+        if context.host.directories.restoring.lock().contains(&self.handle) {
+            return Err(DirectoryError::BeingRestored { volume: self.volume_name.clone() }.into());
         }
 
         let failed = |error: std::io::Error| VolumeError::io(&dir, error);

@@ -32,6 +32,7 @@ mod passphrase;
 mod reader;
 mod record;
 mod verify;
+pub mod volumes;
 mod writer;
 
 pub use error::{BackupError, Damage, PassphraseError, Unwritable};

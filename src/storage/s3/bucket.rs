@@ -12,7 +12,8 @@ use bytes::Bytes;
 use raftsman_config::S3Config;
 use raftsman_util::proxy::Proxies;
 use raftsman_util::tls::{self, Trust};
-use reqwest::{Client, Method, Response};
+use reqwest::{Client, Method, Response, StatusCode};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 use url::Url;
@@ -29,7 +30,7 @@ const MAX_LIST_PAGES: usize = 200;
 pub struct Timeouts {
     /// For a response, and for each chunk of a download.
     pub response: Duration,
-    /// For a request that carries content, which is at most one part.
+    /// For a request or response with content that is held in memory, such as one part.
     pub upload: Duration,
     /// Before the first retry; it doubles for each further one.
     pub retry_delay: Duration,
@@ -151,8 +152,49 @@ impl Bucket {
     /// The request fails.
     pub async fn get(&self, key: &str) -> Result<Download<'_>, S3Error> {
         let url = self.address.url(key, &[])?;
-        let response = self.retry(self.timeouts.response, || self.send(Method::GET, &url, Bytes::new())).await?;
+        let response = self.retry(self.timeouts.response, || self.send(Method::GET, &url, None, Bytes::new())).await?;
         Ok(Download { bucket: self, response })
+    }
+
+    /// Reads an object that fits into memory, or a range of it that is not empty. Returns `None` if it does not exist.
+    ///
+    /// # Errors
+    /// The request fails, the store ignores the range, or the content exceeds `max_bytes`.
+    pub async fn read(&self, key: &str, range: Option<Range<u64>>, max_bytes: usize) -> Result<Option<Bytes>, S3Error> {
+        let url = self.address.url(key, &[])?;
+        let attempt = || async {
+            let response = self.send(Method::GET, &url, range.as_ref(), Bytes::new()).await?;
+            let is_offset = range.as_ref().is_some_and(|range| range.start > 0);
+            if is_offset && response.status() != StatusCode::PARTIAL_CONTENT {
+                return Err(ResponseError::RangeIgnored.into());
+            }
+
+            let mut download = Download { bucket: self, response };
+            let mut content = Vec::new();
+            while let Some(chunk) = download.chunk().await? {
+                content.extend_from_slice(&chunk);
+                if content.len() > max_bytes {
+                    return Err(ResponseError::TooLarge { max_bytes }.into());
+                }
+            }
+            if let Some(range) = &range {
+                content.truncate(usize::try_from(range.end - range.start).unwrap_or(usize::MAX));
+            }
+            Ok(Bytes::from(content))
+        };
+
+        match self.retry(self.timeouts.upload, attempt).await {
+            Err(S3Error::Rejected { code, .. }) if code == "NoSuchKey" => Ok(None),
+            other => other.map(Some),
+        }
+    }
+
+    /// Writes an object in one request.
+    ///
+    /// # Errors
+    /// The request fails.
+    pub async fn put(&self, key: &str, content: Bytes) -> Result<(), S3Error> {
+        self.call(Method::PUT, key, &[], content).await.map(drop)
     }
 
     /// Deletes an object, if it exists.
@@ -179,7 +221,7 @@ impl Bucket {
     }
 
     async fn exchange(&self, method: Method, url: &Url, body: Bytes) -> Result<Reply, S3Error> {
-        let response = self.send(method, url, body).await?;
+        let response = self.send(method, url, None, body).await?;
         let status = response.status().as_u16();
         let etag = response.headers().get("etag").and_then(|etag| etag.to_str().ok()).map(str::to_owned);
         let body = self.read_text(response).await?;
@@ -207,12 +249,21 @@ impl Bucket {
     }
 
     /// Sends one request. A response without a success status becomes an error.
-    async fn send(&self, method: Method, url: &Url, body: Bytes) -> Result<Response, S3Error> {
+    async fn send(
+        &self,
+        method: Method,
+        url: &Url,
+        range: Option<&Range<u64>>,
+        body: Bytes,
+    ) -> Result<Response, S3Error> {
         let signature = self.sign(&method, url, &body)?;
 
         let mut request = self.client.request(method.clone(), url.clone());
         for (name, value) in signature {
             request = request.header(name, value);
+        }
+        if let Some(range) = range {
+            request = request.header("range", format!("bytes={}-{}", range.start, range.end - 1));
         }
         if method == Method::PUT || method == Method::POST {
             // Stores require the length even if it is zero.

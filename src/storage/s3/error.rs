@@ -114,6 +114,8 @@ pub enum ResponseError {
     InvalidSize,
     #[error("a part has no ETag")]
     MissingEtag,
+    #[error("it ignores the Range header")]
+    RangeIgnored,
 }
 
 impl S3Error {

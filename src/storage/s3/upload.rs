@@ -17,7 +17,7 @@ impl Bucket {
     pub async fn upload(&self, key: &str, mut parts: mpsc::Receiver<Bytes>) -> Result<(), S3Error> {
         let first = parts.recv().await.ok_or(S3Error::Cancelled)?;
         if first.len() < PART_BYTES {
-            return self.call(Method::PUT, key, &[], first).await.map(drop);
+            return self.put(key, first).await;
         }
 
         let id = xml::upload_id(&self.call(Method::POST, key, &[("uploads", "")], Bytes::new()).await?.body)?;

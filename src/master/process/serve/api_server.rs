@@ -118,6 +118,7 @@ fn operations(master: &Master, rotations: &KeyRotations, member_status: Arc<Memb
         support: Some(master.support.clone()),
         log_search: search_coordinator(&master.config, &master.credentials, &master.store, &master.nodes),
         federation: Some(master.federation.clone()),
+        volume_backups: Some(master.volume_backups.clone()),
     }
 }
 

@@ -8,7 +8,7 @@ use raftsman_apiserver::{ApiConfig, Auditor, BackupSource, ConnectedClients, Htt
 use raftsman_config::HostConfig;
 use raftsman_logs::host::HostLogs;
 use raftsman_master_admin::{Certificates, MemberStatus, SupportOperations};
-use raftsman_master_backups::{BackupStatus, ScheduledBackups};
+use raftsman_master_backups::{BackupStatus, ScheduledBackups, VolumeBackups};
 use raftsman_master_base::{LeaderStatus, Peers};
 use raftsman_master_federation::Federation;
 use raftsman_master_leader::Scheduling;
@@ -33,6 +33,7 @@ pub struct Master {
     pub window: Arc<WindowMonitor>,
     pub support: Arc<SupportOperations>,
     pub federation: Arc<Federation>,
+    pub volume_backups: Arc<VolumeBackups>,
 
     pub api: Arc<Api>,
     pub audit: Option<Arc<Auditor>>,
@@ -94,6 +95,14 @@ impl Master {
         };
         let federation =
             Federation::new(api.clone(), &config, credentials.clone(), store.members(), leader_status.clone());
+        let volume_backups = VolumeBackups::new(
+            &config,
+            store.clone(),
+            api.clone(),
+            nodes.clone(),
+            monitor.limits,
+            leader_status.clone(),
+        );
 
         Ok(Self {
             config,
@@ -106,6 +115,7 @@ impl Master {
             window: Arc::default(),
             support: Arc::new(support),
             federation: Arc::new(federation),
+            volume_backups: Arc::new(volume_backups),
             api,
             audit,
             vip_clients: ConnectedClients::default(),

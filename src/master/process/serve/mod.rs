@@ -84,7 +84,8 @@ async fn serve(
     tracing::info!(master = me.name, id = me.id, address = %master.config.address, "serving");
     on_started();
 
-    let backup_tasks = backups.spawn();
+    let mut backup_tasks = backups.spawn();
+    master.volume_backups.spawn(&mut backup_tasks);
     let log_tasks = master.spawn_log_tasks();
 
     let mut running = Running {

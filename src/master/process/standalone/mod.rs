@@ -124,7 +124,7 @@ async fn start(config: StandaloneConfig) -> Result<Standalone, StandaloneError> 
     let mut tasks = controllers::spawn(&config, &api, &nodes, credentials, pki.path())?;
     tasks.spawn_boxed(history::compact(api.store().clone()));
 
-    let operations = MasterOperations { stop: None, members: None, support: None, log_search: None, federation: None };
+    let operations = MasterOperations::default();
     let tls = ServerTls::new(serving_pems.into());
     let server = Server::new(api, &tls, nodes, Arc::new(operations), address.to_string(), None)?;
     tasks.spawn_boxed(async move {

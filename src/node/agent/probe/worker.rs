@@ -82,7 +82,14 @@ impl Prober {
         loop {
             tick.tick().await;
             let start = Instant::now();
+            // A container that a backup has frozen cannot respond.
+            let was_frozen = || self.pods.was_frozen_since(&self.uid, start.into_std());
+            if was_frozen() {
+                continue;
+            }
+
             let outcome = match try_catch_async(self.probe_once()).await {
+                Ok(_) if was_frozen() => continue,
                 Ok(outcome) => outcome,
                 Err(panic) => {
                     // A panic says nothing about the container's health.

@@ -9,6 +9,7 @@ use futures::TryStreamExt as _;
 use futures::stream::BoxStream;
 use parking_lot::RwLock;
 use raftsman_config::Role;
+use raftsman_node_backups::VolumeJobService;
 use raftsman_node_monitoring::kubelet_api::KubeletApi;
 use raftsman_node_objects::cache::ObjectCache;
 use raftsman_pki::{Derived, HostIdentity, Pems, RetirementGuard};
@@ -57,6 +58,8 @@ pub struct Services {
     pub fencing: FencingService,
     /// For masters.
     pub support: ReportService,
+    /// For masters.
+    pub volume_jobs: Option<VolumeJobService>,
     /// Not gRPC. It authorizes its own requests.
     pub kubelet_api: Arc<KubeletApi>,
 }
@@ -125,11 +128,13 @@ pub async fn serve(
     let administrators = only(Some(ADMINISTRATORS), "masters and administrators");
     let logs = Some(&services.agent.logs).filter(|logs| logs.config.is_enabled());
     let log_search = logs.map(|logs| raftsman_logs::search::server(logs.store.clone(), only(None, "masters")));
+    let volume_jobs = services.volume_jobs.map(|jobs| jobs.into_server(only(None, "masters")));
 
     let router = Server::builder()
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
         .add_optional_service(log_search)
+        .add_optional_service(volume_jobs)
         .add_service(ImageStoreServer::with_interceptor(services.store, administrators))
         .add_service(AgentServer::with_interceptor(services.agent, only(None, "masters")))
         .add_service(SupportServer::with_interceptor(services.support, only(None, "masters")))
@@ -188,6 +193,7 @@ mod tests {
             layers: LayersService { images, rendezvous: Arc::default() },
             fencing: FencingService::new("n1"),
             support: ReportService(serde_json::Value::Null),
+            volume_jobs: None,
             witness: ConnSyncService {
                 addresses: Arc::new(FakeNetwork::default()),
                 unresponsive: tokio::sync::watch::Sender::default().subscribe(),

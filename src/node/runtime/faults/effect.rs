@@ -1,7 +1,7 @@
 //! What a fault does to a container's cgroup, and how that ends.
 
 use crate::PodsConfig;
-use crate::cgroup::{self, Hierarchies, cgroup_path};
+use crate::cgroup::{self, Freezer, Hierarchies, cgroup_path};
 use nix::sys::stat::{major, minor};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -11,12 +11,17 @@ use std::{fs, io};
 
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_PAUSE_PASSES: usize = 100;
+/// Each waits a second. A process that syncs a file freezes only once the disk has responded.
+const FREEZE_ATTEMPTS: usize = 5;
 
 /// A fault of one container.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub enum Effect {
-    /// Uses signals. The cgroup freezer belongs to fencing, and SIGCONT does not thaw a fenced pod.
+    /// Uses signals. SIGCONT does not thaw a fenced pod.
     Pause,
+    /// Not a fault but part of a backup, which the container must not notice. Fencing freezes the pod's cgroup, above the
+    /// container's, so the end of this does not thaw a fenced pod.
+    Freeze,
     BurnCpu {
         workers: u32,
     },
@@ -36,6 +41,7 @@ impl Effect {
     pub(super) fn apply(self, group: &str) -> io::Result<()> {
         match self {
             Self::Pause => pause(group),
+            Self::Freeze => freeze(group),
             Self::BurnCpu { workers } => {
                 join(group)?;
                 (0..workers).try_for_each(|_| std::thread::Builder::new().spawn(burn_cpu).map(drop))
@@ -58,6 +64,7 @@ impl Effect {
                 processes.into_iter().for_each(|pid| raftsman_sys::kill_pid(pid, libc::SIGCONT));
                 Ok(())
             }
+            Self::Freeze => freezer(group)?.thaw(),
             Self::BurnCpu { .. } | Self::HoldMemory { .. } => Ok(()),
             Self::LimitWrites { device, .. } => limit_writes(group, device, None),
             Self::KillAtEnd => kill(group),
@@ -99,6 +106,19 @@ pub fn limit_writes(group: &str, device: u64, iops: Option<u32>) -> io::Result<(
 
     let limit = iops.map_or_else(|| "max".to_owned(), |iops| iops.to_string());
     write(&directory.join("io.max"), &format!("{device} wiops={limit}"))
+}
+
+fn freezer(group: &str) -> io::Result<Freezer> {
+    Freezer::new(&Hierarchies::detect()?, group).ok_or_else(|| io::Error::other("this host has no cgroup freezer"))
+}
+
+fn freeze(group: &str) -> io::Result<()> {
+    let freezer = freezer(group)?;
+    let frozen =
+        (1..FREEZE_ATTEMPTS).fold(freezer.freeze_and_wait(), |last, _| last.or_else(|_| freezer.freeze_and_wait()));
+
+    // A container that has just ended writes nothing either.
+    if freezer.exists() { frozen } else { Ok(()) }
 }
 
 /// Repeats until no process has forked in the meantime.

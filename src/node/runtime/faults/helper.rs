@@ -18,7 +18,7 @@ use tempfile::NamedTempFile;
 pub(crate) const SUBCOMMAND: &str = "fault";
 const READY: &str = "ready\n";
 /// Lets the agent end the parts of a fault in order.
-const DEADLINE_GRACE: Duration = Duration::from_secs(2);
+pub(crate) const DEADLINE_GRACE: Duration = Duration::from_secs(2);
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Serialize, Deserialize)]

@@ -9,7 +9,7 @@ use futures::stream::BoxStream;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// A deleted file on the node's disk that a container still has open or mapped.
 #[derive(Debug, Clone)]
@@ -142,6 +142,16 @@ pub trait Pods: Send + Sync + 'static {
 
     /// Undoes [`Pods::fence_volume`]. Returns false if it is too late.
     async fn unfence_volume(&self, uid: &str, mount_point: &Path) -> Result<bool, RuntimeError>;
+
+    /// Freezes the pod's running containers until the result is dropped, this process dies, or `limit` has passed.
+    async fn freeze_pod(&self, uid: &str, _limit: Duration) -> Result<crate::FrozenPod, RuntimeError> {
+        Err(RuntimeError::Invalid(format!("pod {uid}: this runtime cannot freeze containers")))
+    }
+
+    /// Whether [`Pods::freeze_pod`] has held the pod at any time from `since` until now.
+    fn was_frozen_since(&self, _uid: &str, _since: Instant) -> bool {
+        false
+    }
 
     /// Subscribes to runtime events.
     fn events(&self) -> tokio::sync::broadcast::Receiver<RuntimeEvent>;

@@ -10,6 +10,7 @@ use crate::pods::client::{self, RequestError};
 use crate::pods::config::{PodsConfig, is_overlay_safe, is_safe_name};
 use crate::pods::deleted_files::Scan;
 use crate::pods::exec::StdinSlots;
+use crate::pods::freeze::{Freezes, FrozenPod};
 use crate::pods::nursery::Nursery;
 use crate::pods::pipes::Pipes;
 use crate::pods::status::StoredContainer;
@@ -53,6 +54,7 @@ pub(crate) struct Inner {
     pub events: broadcast::Sender<RuntimeEvent>,
     locks: Mutex<HashMap<String, Arc<RwLock<()>>>>,
     pub lease: LeasePage,
+    pub freezes: Freezes,
     pub monitors: Mutex<HashMap<String, AbortHandle>>,
     pub pipes: Pipes,
     pub stdin_slots: StdinSlots,
@@ -171,6 +173,7 @@ impl LocalPods {
         }
 
         let inner = Arc::new(Inner {
+            freezes: Freezes::open(&config),
             config,
             hierarchies,
             images,
@@ -242,6 +245,16 @@ impl Pods for LocalPods {
         let config = self.inner.config.clone();
         let uid = validate_uid(uid)?.to_owned();
         crate::images::blocking(move || status::pod(&config, &uid)).await
+    }
+
+    async fn freeze_pod(&self, uid: &str, limit: Duration) -> Result<FrozenPod, RuntimeError> {
+        let inner = Arc::clone(&self.inner);
+        let uid = validate_uid(uid)?.to_owned();
+        crate::images::blocking(move || FrozenPod::freeze(inner, &uid, limit)).await
+    }
+
+    fn was_frozen_since(&self, uid: &str, since: Instant) -> bool {
+        self.inner.freezes.was_frozen_since(uid, since)
     }
 
     async fn create_pod(&self, spec: &PodSpec) -> Result<PodStatus, RuntimeError> {

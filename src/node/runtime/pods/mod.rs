@@ -9,6 +9,7 @@ mod deleted_files;
 mod etc_files;
 mod events;
 mod exec;
+mod freeze;
 mod full_disk;
 mod id_ranges;
 mod io;
@@ -41,6 +42,7 @@ mod users;
 
 pub use app_armor::has_app_armor;
 pub use config::PodsConfig;
+pub use freeze::FrozenPod;
 pub(crate) use lease_page::LeasePage;
 pub use local::LocalPods;
 pub use purge::{discard_spilled_records, purge};

@@ -63,6 +63,9 @@ pub fn main(args: &[String]) -> i32 {
     if args.first().is_some_and(|arg| arg == crate::confined::SUBCOMMAND) {
         return crate::confined::run(args.get(1..).unwrap_or_default());
     }
+    if args.first().is_some_and(|arg| arg == crate::jail::SUBCOMMAND) {
+        return crate::jail::run(args.get(1..).unwrap_or_default());
+    }
     if args.first().is_some_and(|arg| arg == crate::faults::helper::SUBCOMMAND) {
         return crate::faults::helper::run(args.get(1..).unwrap_or_default());
     }

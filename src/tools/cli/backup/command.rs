@@ -4,6 +4,7 @@ use crate::backup::PassphraseOptions;
 use crate::backup::download::{Download, spawn_download};
 use crate::backup::s3::{Found, Location, S3Options, strip_scheme};
 use crate::backup::show::{counts, summary};
+use crate::backup::volumes::{self, FileVolumes, Request};
 use crate::masters::ClusterChoice;
 use anyhow::{Context, bail};
 use clap::Args;
@@ -29,8 +30,17 @@ pub struct BackupOptions {
     #[command(flatten)]
     choice: ClusterChoice,
     /// Path of the backup file, s3://BUCKET/KEY or s3://BUCKET/PREFIX
-    #[arg(value_name = "FILE")]
-    file: PathBuf,
+    #[arg(value_name = "FILE", required_unless_present_any = ["volumes", "forget_claim"])]
+    file: Option<PathBuf>,
+    /// Back up the data of volumes now, and write no file; with --list, show all copies of volumes
+    #[arg(long, conflicts_with_all = ["file", "check", "with_keys", "encrypt", "allow_unencrypted", "overwrite"])]
+    volumes: bool,
+    /// Do not back up the data of volumes first; the file then refers to their earlier copies
+    #[arg(long, conflicts_with_all = ["check", "list", "volumes"])]
+    no_volumes: bool,
+    /// Delete the remaining copies of a deleted claim, which retention never does
+    #[arg(long, value_name = "CLAIM", conflicts_with_all = ["file", "check", "list", "volumes"])]
+    forget_claim: Option<String>,
     /// Include the cluster's CA and token signing keys; implies encryption
     #[arg(long, conflicts_with_all = ["check", "list"])]
     with_keys: bool,
@@ -63,33 +73,42 @@ impl BackupOptions {
 
 /// Creates, verifies or lists a backup.
 pub async fn run(options: &BackupOptions) -> anyhow::Result<ExitCode> {
-    let result = if options.check || options.list { inspect(options).await } else { create(options).await };
-    result.with_context(|| options.file.display().to_string()).map(|()| ExitCode::SUCCESS)
+    let Some(file) = &options.file else {
+        let cluster = options.choice.open().await?;
+        return match &options.forget_claim {
+            Some(claim) => volumes::forget(&cluster, claim).await,
+            None if options.list => volumes::list(&cluster).await,
+            None => volumes::back_up(&cluster).await,
+        };
+    };
+
+    let result = if options.check || options.list { inspect(options, file).await } else { create(options, file).await };
+    result.with_context(|| file.display().to_string())
 }
 
-async fn inspect(options: &BackupOptions) -> anyhow::Result<()> {
+async fn inspect(options: &BackupOptions, file: &Path) -> anyhow::Result<ExitCode> {
     let inspect_file = |path: &Path, name: &str| {
         if options.check { check(path, name, &options.passphrase) } else { list(path, &options.passphrase) }
     };
 
-    let Some(location) = Location::parse(&options.file, &options.s3, None)? else {
-        return inspect_file(&options.file, &options.file.to_string_lossy());
+    let Some(location) = Location::parse(file, &options.s3, None)? else {
+        return inspect_file(file, &file.to_string_lossy());
     };
 
     match location.find().await? {
-        Found::Backups(entries) if options.list => raftsman_client::out!("{}", location.table(&entries)),
+        Found::Backups(entries) if options.list => {
+            raftsman_client::out!("{}", location.table(&entries));
+            Ok(ExitCode::SUCCESS)
+        }
         lookup => {
             let downloaded = location.download(lookup).await?;
-            inspect_file(downloaded.file.path(), &escape(&downloaded.url))?;
+            inspect_file(downloaded.file.path(), &escape(&downloaded.url))
         }
     }
-
-    Ok(())
 }
 
-async fn create(options: &BackupOptions) -> anyhow::Result<()> {
-    let file = options.file.clone();
-    if let Some(location) = Location::parse(&file, &options.s3, None)? {
+async fn create(options: &BackupOptions, file: &Path) -> anyhow::Result<ExitCode> {
+    if let Some(location) = Location::parse(file, &options.s3, None)? {
         return upload(options, &location).await;
     }
 
@@ -101,7 +120,7 @@ async fn create(options: &BackupOptions) -> anyhow::Result<()> {
         );
     }
     // The new file is renamed into place, which would replace a device such as /dev/stdout.
-    if std::fs::metadata(&file).is_ok_and(|metadata| !metadata.is_file())
+    if std::fs::metadata(file).is_ok_and(|metadata| !metadata.is_file())
         || file.starts_with("/dev/fd")
         || file == Path::new("/dev/stdout")
     {
@@ -111,13 +130,13 @@ async fn create(options: &BackupOptions) -> anyhow::Result<()> {
         bail!("the file already exists; --overwrite replaces it once the new backup is complete");
     }
 
-    write(options, file).await?;
-    raftsman_client::outln!("\n{}: written and verified", options.file.display());
+    let code = write(options, file.to_owned()).await?;
+    raftsman_client::outln!("\n{}: written and verified", file.display());
 
-    Ok(())
+    Ok(code)
 }
 
-async fn upload(options: &BackupOptions, location: &Location) -> anyhow::Result<()> {
+async fn upload(options: &BackupOptions, location: &Location) -> anyhow::Result<ExitCode> {
     if !options.encrypts() && !options.allow_unencrypted {
         bail!("a backup contains all Secrets; encrypt it with --passphrase-file, or pass --allow-unencrypted");
     }
@@ -129,16 +148,16 @@ async fn upload(options: &BackupOptions, location: &Location) -> anyhow::Result<
 
     let staged =
         tempfile::NamedTempFile::with_prefix("raftsman-backup-").context("failed to create a file in TMPDIR")?;
-    write(options, staged.path().to_owned()).await?;
+    let code = write(options, staged.path().to_owned()).await?;
 
     let url = location.upload(&key, staged.path()).await?;
     raftsman_client::outln!("\n{}: verified and uploaded", escape(&url));
 
-    Ok(())
+    Ok(code)
 }
 
-/// Saves a backup of the cluster in `file`, and prints its summary.
-async fn write(options: &BackupOptions, file: PathBuf) -> anyhow::Result<()> {
+/// Saves a backup of the cluster in `file`, and prints its summary. The exit code says whether its volumes are good.
+async fn write(options: &BackupOptions, file: PathBuf) -> anyhow::Result<ExitCode> {
     let encrypted = options.encrypts();
     if !encrypted && std::env::var_os(super::PASSPHRASE_ENV).is_some() {
         eprintln!("Warning: {} is set, but the backup is encrypted only with --encrypt", super::PASSPHRASE_ENV);
@@ -146,35 +165,48 @@ async fn write(options: &BackupOptions, file: PathBuf) -> anyhow::Result<()> {
     let passphrase = encrypted.then(|| options.passphrase.for_new_backup()).transpose()?;
 
     let cluster = options.choice.open().await?;
+    // First, because the file then has the records of the new copies.
+    let volume_request = if options.no_volumes { Request::Skipped } else { volumes::request_for_file(&cluster).await };
+
     let path = if options.with_keys { "/raftsman/v1/backup?keys=true" } else { "/raftsman/v1/backup" };
     let request = http::Request::get(path).body(Vec::new()).context("request")?;
     let download = spawn_download(cluster.send(request).await?.into_body());
 
     let written = tokio::task::spawn_blocking(move || save(&file, download, passphrase.as_ref())).await?;
-    let written = written.map_err(|error| match error {
+    let (written, volumes) = written.map_err(|error| match error {
         BackupError::Truncated { .. } => anyhow::anyhow!("the backup stream from the master ended early; try again"),
         other => other.into(),
     })?;
 
     raftsman_client::out!("{}", summary(&written.manifest, written.totals, written.bytes, encrypted));
-    Ok(())
+    Ok(volumes.report_new(&written.manifest, &volume_request))
 }
 
 /// Verifies the download block by block while writing it in its final form.
-fn save(path: &Path, download: Download, passphrase: Option<&Passphrase>) -> Result<WrittenBackup, BackupError> {
+fn save(
+    path: &Path,
+    download: Download,
+    passphrase: Option<&Passphrase>,
+) -> Result<(WrittenBackup, FileVolumes), BackupError> {
     let mut reader = Reader::open(download, None)?;
     let manifest = reader.manifest().clone();
+    let mut volumes = FileVolumes::default();
 
-    write_file(path, passphrase, |out: BufWriter<File>| {
+    let written = write_file(path, passphrase, |out: BufWriter<File>| {
         let mut writer = Writer::begin(out, &manifest, passphrase)?;
         while let Some(item) = reader.next_item()? {
             match item {
                 Item::Key(file) => writer.add_key(&file)?,
-                Item::Object(record) => writer.add_object(&record)?,
+                Item::Object(record) => {
+                    volumes.note(&record);
+                    writer.add_object(&record)?;
+                }
             }
         }
         writer.finish()
-    })
+    })?;
+
+    Ok((written, volumes))
 }
 
 pub(super) fn open_buffered(path: &Path) -> anyhow::Result<BufReader<File>> {
@@ -239,7 +271,7 @@ pub(super) fn unlock_with(
     try_each(candidates)?.ok_or_else(|| BackupError::WrongPassphrase.into())
 }
 
-fn check(path: &Path, name: &str, passphrase: &PassphraseOptions) -> anyhow::Result<()> {
+fn check(path: &Path, name: &str, passphrase: &PassphraseOptions) -> anyhow::Result<ExitCode> {
     // Checksums first, because they need no passphrase.
     let outline = verify_checksums(open_buffered(path)?)?;
     if outline.encrypted && !passphrase.is_given() && !std::io::IsTerminal::is_terminal(&std::io::stdin()) {
@@ -248,21 +280,24 @@ fn check(path: &Path, name: &str, passphrase: &PassphraseOptions) -> anyhow::Res
             outline.bytes,
             outline.blocks
         );
-        return Ok(());
+        return Ok(ExitCode::SUCCESS);
     }
 
     let mut reader = open(path, passphrase)?;
+    let volumes = FileVolumes::read(&mut reader)?;
     let totals: Totals = reader.drain()?;
 
     raftsman_client::out!("{}", summary(reader.manifest(), totals, reader.bytes(), outline.encrypted));
+    let code = volumes.report(reader.manifest());
     raftsman_client::outln!("\n{name}: verified");
-    Ok(())
+    Ok(code)
 }
 
-fn list(path: &Path, passphrase: &PassphraseOptions) -> anyhow::Result<()> {
+fn list(path: &Path, passphrase: &PassphraseOptions) -> anyhow::Result<ExitCode> {
     let mut reader = open(path, passphrase)?;
+    let volumes = FileVolumes::read(&mut reader)?;
     let totals = reader.drain()?;
     raftsman_client::out!("{}", summary(reader.manifest(), totals, reader.bytes(), reader.is_encrypted()));
     raftsman_client::out!("\n{}", counts(reader.manifest()));
-    Ok(())
+    Ok(volumes.report(reader.manifest()))
 }

@@ -2,6 +2,7 @@
 //! crate.
 
 use crate::backup::PassphraseOptions;
+use crate::backup::claim::VolumeOptions;
 use crate::backup::command::{open_buffered, unlock_with};
 use crate::backup::s3::{Downloaded, Location, S3Options};
 use anyhow::{Context, bail};
@@ -17,20 +18,22 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, Args)]
 pub struct RestoreOptions {
     /// Path of the backup file, s3://BUCKET/KEY, or s3://BUCKET/PREFIX for the newest good backup below it
-    #[arg(value_name = "FILE")]
-    pub file: PathBuf,
+    #[arg(value_name = "FILE", required_unless_present_any = ["claim", "volumes"], conflicts_with_all = ["claim", "volumes"])]
+    file: Option<PathBuf>,
     /// Configuration of the new cluster's first master; run this command on its host. Its `backup` section and keys
     /// supply the passphrase and the S3 settings by default
-    #[arg(long, value_name = "FILE", required_unless_present = "keys_to")]
+    #[arg(long, value_name = "FILE", required_unless_present_any = ["keys_to", "claim", "volumes"], conflicts_with_all = ["claim", "volumes"])]
     pub config: Option<PathBuf>,
     /// Extract the backup's keys to this directory, so that `raftsman pki issue` can issue host certificates
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["claim", "volumes"])]
     pub keys_to: Option<PathBuf>,
     /// Passphrase of the backup
     #[command(flatten)]
     pub passphrase: PassphraseOptions,
     #[command(flatten)]
     s3: S3Options,
+    #[command(flatten)]
+    pub volume: VolumeOptions,
 }
 
 /// A backup on this host whose passphrase is known.
@@ -39,6 +42,8 @@ pub struct UnlockedBackup {
     name: String,
     path: PathBuf,
     passphrase: Option<Passphrase>,
+    /// It names copies of volumes.
+    pub has_volumes: bool,
     /// Removes the file when dropped.
     _download: Option<Downloaded>,
 }
@@ -75,10 +80,11 @@ impl RestoreOptions {
         config: Option<&BackupConfig>,
         passphrases: Vec<Passphrase>,
     ) -> anyhow::Result<UnlockedBackup> {
-        let download = self.download(config).await.with_context(|| self.file.display().to_string())?;
+        let file = self.file.as_ref().context("specify the backup to restore")?;
+        let download = self.download(file, config).await.with_context(|| file.display().to_string())?;
         let (name, path) = match &download {
             Some(download) => (download.url.clone(), download.file.path().to_owned()),
-            None => (self.file.display().to_string(), self.file.clone()),
+            None => (file.display().to_string(), file.clone()),
         };
 
         let (reader, passphrase) = unlock_with(&path, &self.passphrase, passphrases).with_context(|| name.clone())?;
@@ -94,12 +100,13 @@ impl RestoreOptions {
             raftsman_client::outln!("using {}", escape(&name));
         }
 
-        Ok(UnlockedBackup { name, path, passphrase, _download: download })
+        let has_volumes = reader.manifest().counts.contains_key(raftsman_backup::volumes::COPIES);
+        Ok(UnlockedBackup { name, path, passphrase, has_volumes, _download: download })
     }
 
-    async fn download(&self, config: Option<&BackupConfig>) -> anyhow::Result<Option<Downloaded>> {
+    async fn download(&self, file: &Path, config: Option<&BackupConfig>) -> anyhow::Result<Option<Downloaded>> {
         let defaults = config.and_then(|config| config.s3.as_ref());
-        let Some(location) = Location::parse(&self.file, &self.s3, defaults)? else { return Ok(None) };
+        let Some(location) = Location::parse(file, &self.s3, defaults)? else { return Ok(None) };
         location.download(location.find().await?).await.map(Some)
     }
 

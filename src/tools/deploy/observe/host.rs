@@ -46,6 +46,8 @@ pub struct HostFacts {
     /// How many seconds the host's clock is at least ahead of this machine's; negative if it is behind.
     pub clock_skew: i64,
     pub has_systemd: bool,
+    /// The version of restic; empty if it is not installed.
+    pub restic: String,
     /// Kernel features that only nodes need.
     pub missing_features: Vec<String>,
     pub addresses: Vec<IpAddr>,
@@ -129,6 +131,7 @@ fn parse(output: &str, local_time: RangeInclusive<i64>) -> Result<HostFacts, Con
         kernel: text("kernel"),
         clock_skew: time.saturating_sub(time.max(*local_time.start()).min(*local_time.end())),
         has_systemd: flag("has-systemd"),
+        restic: text("restic"),
         missing_features: all("missing-feature").map(str::to_owned).collect(),
         addresses: all("address").filter_map(|address| address.parse().ok()).collect(),
         listening_ports: ports("listening"),

@@ -30,6 +30,7 @@ done
 fact time "$(date +%s)"
 fact architecture "$(uname -m)"
 fact kernel "$(uname -r)"
+fact restic "$(restic version 2>/dev/null | awk '{ print $2; exit }')"
 # Not /etc/machine-id, which cloned machines share.
 fact machine "$(cat /proc/sys/kernel/random/boot_id) $(readlink /proc/self/ns/net)"
 grep -qw overlay /proc/filesystems || feature overlayfs overlay ovl_

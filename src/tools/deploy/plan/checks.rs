@@ -8,6 +8,7 @@ use raftsman_config::{HostConfig, HostEntry, Role};
 use std::collections::BTreeMap;
 
 const MIN_KERNEL: (u32, u32) = (5, 12);
+const MIN_RESTIC: (u32, u32) = (0, 14);
 const MAX_CLOCK_SKEW_SECONDS: i64 = 30;
 const MIN_DATA_FREE: u64 = 1 << 30;
 const RESET_ADVICE: &str = "to erase it, run `raftsman reset` there";
@@ -83,6 +84,16 @@ impl HostCheck<'_> {
         if self.host.roles.contains(&Role::Node) && !facts.missing_features.is_empty() {
             let cause = format!("the kernel lacks {}", facts.missing_features.join(", "));
             self.fail(cause, "Install the kernel's modules, or enable the controllers on its command line.");
+        }
+
+        let mut numbers = facts.restic.split('.').map(|it| it.parse().unwrap_or(0));
+        let needs_restic = self.input.file.backup.as_ref().is_some_and(|backup| backup.covers_volumes());
+        if needs_restic && (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)) < MIN_RESTIC {
+            let (major, minor) = MIN_RESTIC;
+            self.fail(
+                format!("lacks restic {major}.{minor} or newer, which backup.volumes needs"),
+                "Install the package restic.",
+            );
         }
 
         if !facts.has_systemd {

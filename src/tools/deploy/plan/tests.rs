@@ -222,6 +222,17 @@ fn every_unsuitable_host_is_reported() {
 }
 
 #[test]
+fn backups_of_volumes_need_restic_on_every_host() {
+    let mut fixture = Fixture::empty("m1 n1 n2");
+    fixture.edit("m1 n1 n2", "backup: { volumes: true }\n");
+    fixture.facts("m1").restic = "0.14.0".to_owned();
+    fixture.facts("n1").restic = "0.9.6".to_owned();
+
+    let expected = ["n1", "n2"].map(|host| format!("{host}: lacks restic 0.14 or newer, which backup.volumes needs"));
+    assert_eq!(fixture.problems(), expected);
+}
+
+#[test]
 fn another_commit_of_this_release_is_not_newer() {
     let mut fixture = Fixture::running("m1", "");
     let version = format!("raftsman {}+ffffffff", version::RELEASE);

@@ -25,13 +25,14 @@ const STORE_ENTRIES: [&str; 11] = [
     "lineage",
 ];
 /// In `DATA_DIR/node`, besides the pods and local volumes.
-const NODE_ENTRIES: [&str; 15] = [
+const NODE_ENTRIES: [&str; 16] = [
     LINEAGE_FILE,
     "populated",
     "desired",
     "faults",
     "fencing.json",
     "fencing.new",
+    "freezes",
     "frozen.json",
     "names",
     "network-key",

@@ -8,6 +8,7 @@ use crate::fencing::FencingService;
 use crate::images::NodePeers;
 use crate::service::{AgentService, ImageStoreService, LayersService, Services, UsageHistory};
 use crate::stream::Client;
+use raftsman_node_backups::VolumeJobService;
 use raftsman_node_monitoring::ProxyStatus;
 use raftsman_node_monitoring::kubelet_api::{KubeletApi, NodeEndpoints};
 use raftsman_node_monitoring::metrics::{MetricSources, NodeMetrics};
@@ -28,8 +29,16 @@ impl Wiring {
         );
         deps.images.set_peers(Arc::new(peers));
 
+        let volume_jobs = VolumeJobService::new(
+            self.config.name.clone(),
+            Arc::clone(&self.volumes),
+            Arc::clone(&self.cache),
+            Arc::clone(&deps.pods),
+        );
+
         Services {
             fencing,
+            volume_jobs: Some(volume_jobs),
             kubelet_api: self.kubelet_api(client),
             witness: ConnSyncService {
                 addresses: Arc::clone(&deps.addresses),

@@ -1,0 +1,199 @@
+//! Backups and restores of volume data, which the leader directs.
+//!
+//! Each volume has a restic repository with two keys: the passphrase, for people, and a random password, for its node. A
+//! node reaches the repository only through the stream of a job, on which a [`session`] lets it add or read files.
+//!
+//! A copy exists once it is in the [`catalog`], which is part of the store and so of every backup of objects. A snapshot that
+//! no record names was never reported, and is deleted. A new leader therefore needs no memory of the old one's work: it
+//! repeats what has no record. Repositories belong to an epoch, and a restored cluster only reads those of earlier ones.
+
+mod backup;
+mod catalog;
+mod coverage;
+mod error;
+mod job;
+mod operations;
+mod problems;
+mod repository;
+mod restore;
+mod retention;
+mod session;
+mod storage;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use catalog::{KnownRun, runs_changed};
+
+use crate::directory::Directory;
+use catalog::Catalog;
+use error::VolumeError;
+use raftsman_apiserver::NodeClients;
+use raftsman_apiserver::write::Api;
+use raftsman_backup::volumes::RUNS;
+use raftsman_config::{BackupConfig, HostConfig};
+use raftsman_master_base::{LeaderStatus, tables};
+use raftsman_master_quota::Limits;
+use raftsman_state::store::Store;
+use raftsman_state::{Compare, Op, Outcome, Txn};
+use raftsman_util::panic_guard::restart_on_panic;
+use raftsman_util::task::SpawnBoxed as _;
+use std::sync::Arc;
+use std::time::Duration;
+use storage::{Root, Storage};
+use tokio::task::JoinSet;
+
+/// The cluster level from which masters know the catalog, and nodes the jobs.
+const LEVEL: u32 = 5;
+
+/// The longest time between two looks at the schedule, the problems and the shared directory.
+const POLL_INTERVAL: Duration = Duration::from_secs(60);
+/// Changes within this time share one pass over all volumes.
+const BATCH_DELAY: Duration = Duration::from_secs(1);
+
+/// A master's part in the backups and restores of volumes.
+pub struct VolumeBackups {
+    host: HostConfig,
+    config: BackupConfig,
+    store: Arc<dyn Store>,
+    api: Arc<Api>,
+    nodes: Arc<NodeClients>,
+    limits: Limits,
+    tasks: Arc<LeaderStatus>,
+}
+
+/// The work of one term. It is dropped when the term ends, which ends the jobs on the nodes.
+struct Leader {
+    master: Arc<VolumeBackups>,
+    term: u64,
+}
+
+impl VolumeBackups {
+    pub fn new(
+        host: &HostConfig,
+        store: Arc<dyn Store>,
+        api: Arc<Api>,
+        nodes: Arc<NodeClients>,
+        limits: Limits,
+        tasks: Arc<LeaderStatus>,
+    ) -> Self {
+        Self { host: host.clone(), config: host.backup.clone().unwrap_or_default(), store, api, nodes, limits, tasks }
+    }
+
+    /// Starts the tasks. They run even if volume backups are off, because a trial restore needs them.
+    pub fn spawn(self: &Arc<Self>, tasks: &mut JoinSet<()>) {
+        let this = Arc::clone(self);
+        tasks.spawn_boxed(
+            async move { restart_on_panic("volume-backups", || Arc::clone(&this).lead_each_term()).await },
+        );
+
+        if self.config.covers_volumes() && matches!(self.root(), Some(Root::Dir(_))) {
+            tasks.spawn_boxed(Arc::clone(self).keep_marker());
+        }
+    }
+
+    async fn lead_each_term(self: Arc<Self>) {
+        let mut leadership = self.store.leadership();
+        while let Ok(Some(term)) = leadership.wait_for(|now| now.leading.is_some()).await.map(|now| now.leading) {
+            let leader = Arc::new(Leader { master: Arc::clone(&self), term });
+            let work = async { tokio::join!(leader.run_backups(), leader.run_restores(), leader.report_problems()) };
+
+            tokio::select! {
+                _ = work => {}
+                _ = leadership.wait_for(|now| now.leading != Some(term)) => {}
+            }
+        }
+    }
+
+    /// Where this master's configuration keeps volume data.
+    fn root(&self) -> Option<Root> {
+        self.config.s3.clone().map(Root::S3).or_else(|| self.config.dir.clone().map(Root::Dir))
+    }
+
+    /// Opens a directory below a root. On the store's disk, writes leave the store its space.
+    async fn open(&self, root: &Root, path: &str) -> Result<Storage, VolumeError> {
+        let view = self.store.view();
+        let store_bytes = view.object_bytes() + view.history_bytes();
+        let directory = Directory::new(&self.host, self.config.dir.clone(), self.limits);
+        let root = root.clone();
+        let path = path.to_owned();
+
+        crate::blocking(move || Storage::open(&root, &path, Some(directory.free_space_floor(store_bytes)))).await
+    }
+
+    async fn markers(&self, root: &Root) -> Result<Storage, VolumeError> {
+        self.open(root, "volumes/masters/").await
+    }
+
+    fn marker_name(&self, master: &str) -> String {
+        format!("{}.{master}", raftsman_restic::file_id(self.host.cluster_id.as_bytes()))
+    }
+
+    /// Shows the leader that this master shares `backup.dir` with it.
+    async fn keep_marker(self: Arc<Self>) {
+        loop {
+            let failure = self.write_marker().await.err().map(|error| error.to_string());
+            self.tasks.report_member_task("the access to backup.dir", failure);
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn write_marker(&self) -> Result<(), VolumeError> {
+        let markers = self.markers(&self.root().ok_or(VolumeError::Disabled)?).await?;
+        let name = self.marker_name(&self.host.name);
+        if markers.size(&name).await?.is_none() {
+            markers.write(&name, bytes::Bytes::new()).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the root for new backups, if this master can take any.
+    async fn check_ready(&self) -> Result<Root, VolumeError> {
+        let root = self.root().filter(|_| self.config.covers_volumes()).ok_or(VolumeError::Disabled)?;
+        if raftsman_state::level::cluster_level(&self.store.view()) < LEVEL {
+            return Err(VolumeError::Level(LEVEL));
+        }
+        raftsman_restic::locate()?;
+
+        // Otherwise each leader would begin its own repositories, and a restore would find only some.
+        if let Root::Dir(path) = &root {
+            let markers = self.markers(&root).await?;
+            for member in self.store.status().members {
+                if markers.size(&self.marker_name(&member.name)).await?.is_none() {
+                    return Err(VolumeError::NotShared { directory: path.clone(), master: member.name });
+                }
+            }
+        }
+
+        Ok(root)
+    }
+
+    async fn commit(&self, compares: Vec<Compare>, ops: Vec<Op>) -> Result<(), VolumeError> {
+        match self.store.propose(Txn { compares, ops, origin: None }).await? {
+            Outcome::Committed(_) => Ok(()),
+            Outcome::Failed { .. } | Outcome::Expired => Err(VolumeError::Conflict),
+        }
+    }
+}
+
+impl Leader {
+    async fn commit(&self, mut compares: Vec<Compare>, ops: Vec<Op>) -> Result<(), VolumeError> {
+        compares.push(Compare::Term(self.term));
+        self.master.commit(compares, ops).await
+    }
+
+    async fn report_problems(&self) {
+        let VolumeBackups { store, config, tasks, .. } = &*self.master;
+        loop {
+            let changed = {
+                let view = store.view();
+                if let Ok(catalog) = Catalog::read(&view) {
+                    tasks.set_problems("volumes", problems::find(&view, &catalog, config, jiff::Timestamp::now()));
+                }
+                tables::changed(&**store, &[RUNS, "persistentvolumes"], &view)
+            };
+
+            let _ = tokio::time::timeout(POLL_INTERVAL, changed).await;
+            tokio::time::sleep(BATCH_DELAY).await;
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! What is wrong with the backups and restores of volumes, for the cluster's list of problems.
+
+use super::catalog::Catalog;
+use super::coverage;
+use crate::plan::elapsed;
+use crate::status::max_age;
+use jiff::Timestamp;
+use raftsman_api::problems::{ObjectRef, Problem, Scope};
+use raftsman_backup::volumes::{ClaimedVolume, Exclusion, Quality, RestorePhase, Run};
+use raftsman_config::BackupConfig;
+use raftsman_reconciler::objects::CLAIMS;
+use raftsman_state::View;
+
+const LIST: &str = "raftsman backup --list --volumes";
+
+pub(super) fn find(view: &View, catalog: &Catalog, config: &BackupConfig, now: Timestamp) -> Vec<Problem> {
+    let mut problems = restores(view, catalog);
+
+    if !config.covers_volumes() {
+        if view.list(&CLAIMS, None).next().is_some() {
+            let off = Problem::new(
+                "VolumesNotBackedUp",
+                Scope::Cluster,
+                ObjectRef::cluster(),
+                "backups do not cover the data of claims",
+            );
+            problems.push(off.cause("backup.volumes is not set").notice());
+        }
+        return problems;
+    }
+
+    let runs: Vec<&Run> = catalog.runs.iter().filter(|run| run.epoch == view.epoch()).collect();
+    let last = runs.iter().rfind(|run| run.finished.is_some());
+    let since = last.and_then(|run| run.finished).or(runs.first().map(|run| run.requested));
+    let since = since.and_then(|seconds| Timestamp::from_second(seconds).ok());
+    if since.is_some_and(|since| elapsed(since, now) > max_age(config.interval())) {
+        let overdue = Problem::new(
+            "VolumeBackupOverdue",
+            Scope::Cluster,
+            ObjectRef::cluster(),
+            "the backup of volumes is overdue",
+        );
+        problems.push(overdue.next(LIST));
+    }
+
+    problems.extend(last.into_iter().flat_map(|run| defects(view, catalog, run)));
+    problems
+}
+
+pub(super) fn cannot_run(cause: &str) -> Problem {
+    Problem::new("VolumeBackupFailing", Scope::Cluster, ObjectRef::cluster(), "volumes cannot be backed up")
+        .cause(cause)
+}
+
+fn defects(view: &View, catalog: &Catalog, run: &Run) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    for copy in catalog.copies.values().flatten().filter(|copy| copy.run == run.id) {
+        let reason = match copy.quality {
+            Quality::Missing => "VolumeBackupMissing",
+            Quality::Partial => "VolumeBackupPartial",
+            Quality::Inconsistent => "VolumeBackupInconsistent",
+            Quality::Consistent => continue,
+        };
+
+        if view.by_uid(&copy.volume.uid).is_some() {
+            let what = format!("its copy in backup {} is {}", run.id, copy.quality.as_str());
+            let problem = Problem::new(reason, Scope::Cluster, claim(&copy.volume), what);
+            problems.push(problem.cause(&copy.reason).next("raftsman backup --volumes"));
+        }
+    }
+
+    let others = run.uncovered.iter().filter(|claim| claim.reason == Exclusion::OtherClass).count();
+    if others > 0 {
+        let what = format!("backups do not cover the claims that are not local-path volumes ({others})");
+        problems
+            .push(Problem::new("VolumesNotBackedUp", Scope::Cluster, ObjectRef::cluster(), what).next(LIST).notice());
+    }
+
+    problems
+}
+
+fn restores(view: &View, catalog: &Catalog) -> Vec<Problem> {
+    let problem = |restore: coverage::PendingRestore| {
+        let object = claim(&restore.volume);
+        let problem = match restore.status.filter(|status| status.phase == RestorePhase::Retrying) {
+            Some(status) => {
+                Problem::new("VolumeRestoreFailing", Scope::Cluster, object, "its restore fails").cause(status.message)
+            }
+            None => Problem::new("VolumeRestoring", Scope::Cluster, object, "its data is being restored").notice(),
+        };
+        problem.next("raftsman restore --volumes")
+    };
+
+    coverage::pending_restores(view, catalog).into_iter().map(problem).collect()
+}
+
+fn claim(volume: &ClaimedVolume) -> ObjectRef {
+    ObjectRef::api("", "persistentvolumeclaims", "PersistentVolumeClaim", &volume.namespace, &volume.claim)
+}

@@ -1,0 +1,221 @@
+//! Restores the volumes that need it. The progress of each is in its annotation, where a new leader finds it.
+
+use super::catalog::Catalog;
+use super::coverage::{self, PendingRestore};
+use super::error::VolumeError;
+use super::job::node_error;
+use super::repository::OpenRepository;
+use super::session::{Access, Session};
+use super::{BATCH_DELAY, Leader};
+use jiff::Timestamp;
+use raftsman_apiserver::write::{Caller, Target};
+use raftsman_backup::volumes::{RESTORE_ORDER, RESTORE_STATUS, RestorePhase, RestoreStatus, Snapshot};
+use raftsman_master_base::tables;
+use raftsman_proto::v1::volume_job_input::Input;
+use raftsman_proto::v1::volume_job_output::Output;
+use raftsman_proto::v1::volume_restore_result::Outcome;
+use raftsman_proto::v1::{JobVolume, VolumeRestoreJob};
+use raftsman_util::task;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Semaphore;
+use tokio_util::task::AbortOnDropHandle;
+
+const CONCURRENT_JOBS: usize = 2;
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Short at first, because nodes start a little after the masters. An attempt that fails late has downloaded much.
+const FIRST_RETRY_DELAY: Duration = Duration::from_secs(2);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(120);
+
+impl Leader {
+    pub(super) async fn run_restores(self: &Arc<Self>) {
+        let store = &*self.master.store;
+        let slots = Arc::new(Semaphore::new(CONCURRENT_JOBS));
+        // By the volume's UID, the copy, and whether it was ordered.
+        let mut active = BTreeMap::<(String, String, bool), AbortOnDropHandle<()>>::new();
+
+        loop {
+            let changed = {
+                let view = store.view();
+                // The task of backups reports a catalog that cannot be read.
+                let catalog = Catalog::read(&view).unwrap_or_default();
+
+                let mut earlier = std::mem::take(&mut active);
+                for restore in coverage::pending_restores(&view, &catalog) {
+                    let key = (restore.volume.uid.clone(), restore.copy.clone(), restore.is_ordered);
+                    let running = earlier.remove(&key).filter(|task| !task.is_finished());
+                    let start =
+                        || AbortOnDropHandle::new(task::spawn(Arc::clone(self).restore(restore, slots.clone())));
+                    active.insert(key, running.unwrap_or_else(start));
+                }
+
+                tables::changed(store, &["persistentvolumes"], &view)
+            };
+
+            changed.await;
+            tokio::time::sleep(BATCH_DELAY).await;
+        }
+    }
+
+    /// Tries until the restore has an outcome.
+    async fn restore(self: Arc<Self>, restore: PendingRestore, slots: Arc<Semaphore>) {
+        let mut status = restore.status.clone().unwrap_or_else(|| RestoreStatus {
+            epoch: self.master.store.view().epoch(),
+            copy: restore.copy.clone(),
+            started: Timestamp::now().as_millisecond(),
+            ..RestoreStatus::default()
+        });
+
+        let mut delay = FIRST_RETRY_DELAY;
+        loop {
+            let slot = slots.acquire().await;
+            let outcome = self.attempt(&restore, &mut status).await;
+            drop(slot);
+
+            (status.phase, status.message) =
+                outcome.unwrap_or_else(|error| (RestorePhase::Retrying, error.to_string()));
+            let volume = &restore.volume.name;
+            tracing::info!(volume, copy = restore.copy, phase = ?status.phase, status.message, "tried to restore a volume");
+            if self.record(&restore, &status).await.is_ok() && status.phase.is_final() {
+                return;
+            }
+
+            tokio::time::sleep(delay).await;
+            delay = (delay * 2).min(MAX_RETRY_DELAY);
+        }
+    }
+
+    async fn attempt(
+        &self,
+        restore: &PendingRestore,
+        status: &mut RestoreStatus,
+    ) -> Result<(RestorePhase, String), VolumeError> {
+        let catalog = Catalog::read(&self.master.store.view())?;
+        let Some(snapshot) = catalog.copy(&restore.copy).and_then(|copy| copy.snapshot.clone()) else {
+            return Ok((RestorePhase::Refused, format!("there is no copy {:?}", restore.copy)));
+        };
+        let record = catalog.repositories.get(&snapshot.repository).cloned();
+        let record = record.ok_or_else(|| VolumeError::NoRepository(snapshot.location.clone()))?;
+        drop(catalog);
+
+        // The token must be stored before a node can act on it. A retry keeps showing the last error until data flows.
+        if status.phase == RestorePhase::Waiting {
+            status.phase = RestorePhase::Running;
+        }
+        self.record(restore, status).await?;
+
+        // A node that has the data needs no repository, so an unreachable one counts only if the job fails.
+        let opened = self.find_snapshot(&record, &snapshot).await;
+        let session = Session::new(Access::Read, opened.iter().map(OpenRepository::for_node).collect());
+
+        let volume = &restore.volume;
+        let source = JobVolume {
+            name: volume.name.clone(),
+            uid: volume.uid.clone(),
+            password: record.password,
+            snapshot: snapshot.id,
+        };
+        let job = Input::Restore(VolumeRestoreJob {
+            volume: Some(source),
+            has_sparse_files: snapshot.has_sparse_files,
+            token: format!("{}/{}", status.epoch, status.started),
+            is_ordered: restore.is_ordered,
+        });
+
+        let mut job = pin!(self.run_job(&volume.node, job, &session));
+        let output = loop {
+            if let Ok(output) = tokio::time::timeout(PROGRESS_INTERVAL, &mut job).await {
+                break output;
+            }
+            if session.sent_bytes() > 0 {
+                let transferred_bytes = session.sent_bytes();
+                *status = RestoreStatus {
+                    phase: RestorePhase::Running,
+                    message: String::new(),
+                    transferred_bytes,
+                    ..status.clone()
+                };
+                let _ = self.record(restore, status).await;
+            }
+        };
+
+        status.transferred_bytes = session.sent_bytes();
+        match output {
+            Ok(output) => conclude(restore, &output),
+            Err(error) => Err(opened.err().unwrap_or(error)),
+        }
+    }
+
+    /// Looks below the configured root first, to which the backups may have been moved.
+    async fn find_snapshot(
+        &self,
+        record: &super::catalog::Repository,
+        snapshot: &Snapshot,
+    ) -> Result<OpenRepository, VolumeError> {
+        let configured = match self.master.root() {
+            Some(root) if root != record.root => self.open_repository(&root, record).await.ok().flatten(),
+            _ => None,
+        };
+        let repository = match configured {
+            Some(repository) => Some(repository),
+            None => self.open_repository(&record.root, record).await?,
+        };
+
+        let repository = repository.ok_or_else(|| VolumeError::NoRepository(snapshot.location.clone()))?;
+        if repository.has_snapshot(&snapshot.id).await? {
+            Ok(repository)
+        } else {
+            Err(VolumeError::NoSnapshot(repository.location))
+        }
+    }
+
+    async fn record(&self, restore: &PendingRestore, status: &RestoreStatus) -> Result<(), VolumeError> {
+        let target =
+            Target::named("", "v1", "persistentvolumes", "", &restore.volume.name).ok_or(VolumeError::Conflict)?;
+        // After a restore, a webhook's own pod may be waiting for this volume.
+        let caller = Caller { skips_admission: true, ..Caller::leader(self.term) };
+
+        let written = self.master.api.modify(&caller, &target, |volume| with_status(volume, restore, status)).await;
+        written.map(drop).map_err(|status| VolumeError::Api(status.message))
+    }
+}
+
+fn conclude(restore: &PendingRestore, output: &Output) -> Result<(RestorePhase, String), VolumeError> {
+    let volume = &restore.volume;
+    let outcome = if let Output::Restore(result) = output { result.outcome() } else { Outcome::Unspecified };
+
+    match outcome {
+        Outcome::Restored => Ok((RestorePhase::Restored, String::new())),
+        Outcome::Kept => Ok((RestorePhase::Kept, String::new())),
+        Outcome::NeedsOrder => {
+            let message = format!(
+                "node {} has had newer data, which is gone; mount its disk, or run `raftsman restore -n {} --claim {}`",
+                volume.node, volume.namespace, volume.claim
+            );
+            Ok((RestorePhase::Refused, message))
+        }
+        Outcome::Unspecified => Err(node_error(&volume.node, "it sent an unknown result")),
+    }
+}
+
+/// Returns `None` if nothing changes, or if the volume or its order is no longer that of this restore.
+pub(super) fn with_status(volume: &Value, restore: &PendingRestore, status: &RestoreStatus) -> Option<Value> {
+    let order = volume["metadata"]["annotations"][RESTORE_ORDER].as_str();
+    if volume["metadata"]["uid"] != *restore.volume.uid || order != restore.is_ordered.then_some(restore.copy.as_str())
+    {
+        return None;
+    }
+
+    let mut new = volume.clone();
+    let annotations = &mut new["metadata"]["annotations"];
+    annotations[RESTORE_STATUS] = json!(status).to_string().into();
+    if status.phase.is_final() {
+        annotations.as_object_mut()?.remove(RESTORE_ORDER);
+    }
+
+    (new != *volume).then_some(new)
+}

@@ -1,0 +1,250 @@
+//! `raftsman restore --claim`, which restores one claim's data, and `--volumes`.
+//!
+//! The order to restore is an annotation of the PersistentVolume, so it takes the right to write those. The leader carries it
+//! out, and the command only follows.
+
+use super::restores::follow;
+use super::volumes::path_segment;
+use crate::masters::ClusterChoice;
+use anyhow::{Context, bail, ensure};
+use clap::Args;
+use futures::future::LocalBoxFuture;
+use http::Method;
+use raftsman_api::volumes::{DIRECTORY_CREATED, HOSTNAME, LOCAL_PATH, LOCAL_PATH_NODE, PROVISIONED_BY};
+use raftsman_apimachinery::value::At;
+use raftsman_backup::volumes::{
+    BACKUPS_PATH, Listing, Quality, RESTORE_ORDER, RESTORE_STATUS, RestorePhase, VolumeCopy, best_copy,
+};
+use raftsman_client::connect::Cluster;
+use serde_json::{Value, json};
+use std::process::ExitCode;
+
+const VOLUMES: &str = "/api/v1/persistentvolumes";
+const VOLUME_PREFIX: &str = "restored-";
+
+/// The options of `raftsman restore` that work on a running cluster.
+#[derive(Debug, Args)]
+pub struct VolumeOptions {
+    /// Show the progress of the volumes of a restored cluster, until all have their data
+    #[arg(long, conflicts_with = "claim", help_heading = "Volumes")]
+    volumes: bool,
+    /// Restore the data of this claim, which need not exist any more; existing data is never overwritten
+    #[arg(long, value_name = "CLAIM", help_heading = "Volumes")]
+    claim: Option<String>,
+    /// A backup that `raftsman backup --list --volumes` shows [default: the newest with a consistent copy]
+    #[arg(long, value_name = "BACKUP", requires = "claim", help_heading = "Volumes")]
+    from: Option<String>,
+    /// Name of the new claim [default: that of the original]
+    #[arg(long, value_name = "CLAIM", requires = "claim", help_heading = "Volumes")]
+    to: Option<String>,
+    /// Namespace of the new claim [default: that of the original]
+    #[arg(long, value_name = "NAMESPACE", requires = "claim", help_heading = "Volumes")]
+    to_namespace: Option<String>,
+    /// Node of the new claim [default: that of the original]
+    #[arg(long, value_name = "NODE", requires = "claim", help_heading = "Volumes")]
+    to_node: Option<String>,
+    /// Accept a copy that lacks some files
+    #[arg(long, requires = "from", help_heading = "Volumes")]
+    allow_partial: bool,
+    #[command(flatten)]
+    choice: ClusterChoice,
+}
+
+impl VolumeOptions {
+    pub fn is_requested(&self) -> bool {
+        self.volumes || self.claim.is_some()
+    }
+
+    pub fn run(&self) -> LocalBoxFuture<'_, anyhow::Result<ExitCode>> {
+        Box::pin(async move {
+            let cluster = self.choice.open().await?;
+            match &self.claim {
+                Some(claim) => self.restore_claim(&cluster, claim).await,
+                None => follow_all(&cluster).await,
+            }
+        })
+    }
+
+    async fn restore_claim(&self, cluster: &Cluster, source: &str) -> anyhow::Result<ExitCode> {
+        let listing: Listing = serde_json::from_value(cluster.read(BACKUPS_PATH).await?)?;
+        let copy = self.choose(&listing, cluster.namespace(), path_segment(source)?)?;
+
+        let namespace = path_segment(self.to_namespace.as_deref().unwrap_or(cluster.namespace()))?;
+        let name = path_segment(self.to.as_deref().unwrap_or(source))?;
+        let volume = self.order(cluster, copy, namespace, name).await?;
+
+        match follow(cluster, Some(&volume)).await?.first().map(|restore| restore.status.phase) {
+            Some(RestorePhase::Restored) => Ok(ExitCode::SUCCESS),
+            Some(RestorePhase::Kept) => bail!("claim {namespace}/{name} has data; restore into a new claim with --to"),
+            _ => bail!("claim {namespace}/{name} was not restored"),
+        }
+    }
+
+    fn choose<'a>(&self, listing: &'a Listing, namespace: &str, claim: &str) -> anyhow::Result<&'a VolumeCopy> {
+        let mut copies =
+            listing.copies.iter().filter(|copy| copy.volume.namespace == namespace && copy.volume.claim == claim);
+        let copy = match &self.from {
+            Some(run) => copies.find(|copy| copy.run == *run),
+            None => best_copy(copies),
+        };
+
+        let copy = copy.with_context(|| {
+            format!("there is no such copy of claim {namespace}/{claim}; see `raftsman backup --list --volumes`")
+        })?;
+        match copy.quality {
+            Quality::Missing => bail!("claim {namespace}/{claim} is missing in backup {}: {}", copy.run, copy.reason),
+            Quality::Partial if !self.allow_partial => {
+                bail!("that copy is partial: {}; --allow-partial accepts it", copy.reason)
+            }
+            _ => Ok(copy),
+        }
+    }
+
+    /// Returns the name of the volume that has the order. It continues where an interrupted command has stopped.
+    async fn order(&self, cluster: &Cluster, copy: &VolumeCopy, namespace: &str, name: &str) -> anyhow::Result<String> {
+        let claims = format!("/api/v1/namespaces/{namespace}/persistentvolumeclaims");
+        let taken = || format!("claim {namespace}/{name} exists; restore into a new claim with --to");
+
+        // The claim names its volume from the start, so that no empty one is provisioned for a waiting pod.
+        let claim = match read_if_exists(cluster, &format!("{claims}/{name}")).await? {
+            Some(claim) => claim,
+            None => {
+                self.node(cluster, copy).await?;
+                let volume = format!("{VOLUME_PREFIX}{:016x}", rand::random::<u64>());
+                cluster.write(Method::POST, &claims, "application/json", &new_claim(copy, name, &volume)).await?
+            }
+        };
+
+        let volume_name = path_segment(claim.text("spec.volumeName")).ok().with_context(taken)?;
+        let path = format!("{VOLUMES}/{volume_name}");
+        let Some(volume) = read_if_exists(cluster, &path).await? else {
+            ensure!(volume_name.starts_with(VOLUME_PREFIX) && claim.text("status.phase") != "Lost", taken());
+            let volume = new_volume(copy, &claim, &self.node(cluster, copy).await?);
+            cluster.write(Method::POST, VOLUMES, "application/json", &volume).await?;
+            return Ok(volume_name.to_owned());
+        };
+
+        // A tenant can make a claim name any volume.
+        let is_own = volume.text("spec.claimRef.uid") == claim.text("metadata.uid")
+            && volume.text("spec.csi.driver") == LOCAL_PATH;
+        ensure!(is_own, taken());
+
+        let earlier_order = volume.at("metadata.annotations")[RESTORE_ORDER].as_str();
+        let continues = earlier_order.is_some_and(|order| self.from.is_none() || order == copy.name());
+        if !continues {
+            let annotations = json!({ RESTORE_ORDER: copy.name(), RESTORE_STATUS: null });
+            let patch = json!({ "metadata": { "uid": volume.text("metadata.uid"), "annotations": annotations } });
+            cluster.write(Method::PATCH, &path, "application/merge-patch+json", &patch).await?;
+        }
+        Ok(volume_name.to_owned())
+    }
+
+    async fn node(&self, cluster: &Cluster, copy: &VolumeCopy) -> anyhow::Result<Value> {
+        let name = path_segment(self.to_node.as_deref().unwrap_or(&copy.volume.node))?;
+        let node = read_if_exists(cluster, &format!("/api/v1/nodes/{name}")).await?;
+        node.with_context(|| format!("there is no node {name}; choose one with --to-node"))
+    }
+}
+
+async fn follow_all(cluster: &Cluster) -> anyhow::Result<ExitCode> {
+    let restores = follow(cluster, None).await?;
+    if restores.is_empty() {
+        raftsman_client::outln!("No volume is being restored.");
+    }
+
+    let is_good = restores.iter().all(|restore| match restore.status.phase {
+        RestorePhase::Restored => restore.copy.as_ref().is_none_or(|copy| copy.quality == Quality::Consistent),
+        phase => phase == RestorePhase::Kept,
+    });
+    Ok(if is_good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+async fn read_if_exists(cluster: &Cluster, path: &str) -> anyhow::Result<Option<Value>> {
+    match cluster.read(path).await {
+        Err(error) if error.code() == Some(404) => Ok(None),
+        other => Ok(Some(other?)),
+    }
+}
+
+fn new_claim(copy: &VolumeCopy, name: &str, volume: &str) -> Value {
+    json!({
+        "apiVersion": "v1",
+        "kind": "PersistentVolumeClaim",
+        "metadata": { "name": name },
+        "spec": {
+            "accessModes": copy.volume.access_modes,
+            "resources": { "requests": { "storage": copy.volume.capacity } },
+            "storageClassName": copy.volume.class,
+            "volumeName": volume,
+        },
+    })
+}
+
+/// Its directory counts as created, so a node waits for the data rather than create an empty one.
+fn new_volume(copy: &VolumeCopy, claim: &Value, node: &Value) -> Value {
+    let name = claim.text("spec.volumeName");
+    let node_name = node.text("metadata.name");
+    let hostname = node.at("metadata.labels")[HOSTNAME].as_str().unwrap_or(node_name);
+    let affinity = json!({ "matchExpressions": [{ "key": HOSTNAME, "operator": "In", "values": [hostname] }] });
+
+    json!({
+        "apiVersion": "v1",
+        "kind": "PersistentVolume",
+        "metadata": {
+            "name": name,
+            "annotations": { PROVISIONED_BY: LOCAL_PATH, DIRECTORY_CREATED: "true", RESTORE_ORDER: copy.name() },
+        },
+        "spec": {
+            "accessModes": claim.at("spec.accessModes"),
+            "capacity": claim.at("spec.resources.requests"),
+            "claimRef": {
+                "apiVersion": "v1",
+                "kind": "PersistentVolumeClaim",
+                "namespace": claim.text("metadata.namespace"),
+                "name": claim.text("metadata.name"),
+                "uid": claim.text("metadata.uid"),
+            },
+            "csi": { "driver": LOCAL_PATH, "volumeHandle": name, "volumeAttributes": { LOCAL_PATH_NODE: node_name } },
+            "nodeAffinity": { "required": { "nodeSelectorTerms": [affinity] } },
+            "persistentVolumeReclaimPolicy": copy.volume.reclaim_policy,
+            "storageClassName": claim.text("spec.storageClassName"),
+        },
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::Parser;
+    use raftsman_backup::volumes::ClaimedVolume;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        options: VolumeOptions,
+    }
+
+    #[test]
+    fn a_partial_copy_needs_consent_and_another_namespace_is_never_chosen() {
+        let copy = |run: &str, namespace: &str, quality| VolumeCopy {
+            run: run.into(),
+            volume: ClaimedVolume { namespace: namespace.into(), claim: "db".into(), ..ClaimedVolume::default() },
+            quality,
+            ..VolumeCopy::default()
+        };
+        let copies = vec![
+            copy("1", "shop", Quality::Consistent),
+            copy("2", "shop", Quality::Partial),
+            copy("3", "shop", Quality::Missing),
+            copy("4", "other", Quality::Consistent),
+        ];
+        let listing = Listing { runs: Vec::new(), copies };
+        let chosen = |flags: &str| {
+            let line = Line::try_parse_from(format!("restore --claim db {flags}").split_whitespace()).unwrap();
+            line.options.choose(&listing, "shop", "db").map(|copy| copy.run.as_str()).ok()
+        };
+
+        let flags = ["", "--from 2", "--from 2 --allow-partial", "--from 3 --allow-partial", "--from 4"];
+        assert_eq!(flags.map(chosen), [Some("1"), None, Some("2"), None, None]);
+    }
+}
