@@ -124,8 +124,8 @@ debian_package() {
     printf 'Maintainer: raftsman <raftsman@localhost>\nSection: admin\nPriority: optional\n'
     printf 'Installed-Size: %s\n' "$(du -sk --exclude=DEBIAN "$root" | cut -f1)"
     depends
-    # `raftsman up` needs Python to build the sample's images.
-    printf 'Recommends: python3\nSuggests: kubectl\nDescription: %s\n' "$summary"
+    # `raftsman up` needs Python to build the sample's images, and backups of volumes need restic.
+    printf 'Recommends: python3, restic (>= 0.14)\nSuggests: kubectl\nDescription: %s\n' "$summary"
     sed 's/^/ /' "$work/description"
   } >"$root/DEBIAN/control"
   dpkg-deb --root-owner-group -Zzstd -z$zstd_level --build "$root" "$out/raftsman_${version}_$architecture.deb" >/dev/null

@@ -13,7 +13,7 @@
 #
 #   upgrade              from the previous release, or the binary in RAFTSMAN_PREVIOUS: host by host under load, and back
 #   formats              the directories and backups of each earlier release, and the way from 0.1 through 0.2.0
-#   s3                   backups to SeaweedFS, whose `weed` is on the PATH or in RAFTSMAN_WEED
+#   s3                   backups, also of PostgreSQL, to SeaweedFS, whose `weed` is on the PATH or in RAFTSMAN_WEED
 #   opensearch           log shipping to OpenSearch, from the conda environment in RAFTSMAN_OPENSEARCH
 #   ecosystem            Patroni, and Prometheus and Traefik from the conda environment in RAFTSMAN_ECOSYSTEM
 #   postgres             PostgreSQL on a network volume loses its node

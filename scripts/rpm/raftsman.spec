@@ -11,6 +11,7 @@ Version: %{package_version}
 Release: 1
 Summary: %{package_summary}
 License: Apache-2.0
+Recommends: restic >= 0.14
 
 %description
 %include %{_sourcedir}/description

@@ -88,7 +88,7 @@ build_images() {
   if selected "${kubectl_stages[@]}"; then names+=(busybox pause python); fi
   if selected differential-pods; then names+=(busybox pause); fi
   if selected explore; then names+=(etcd postgres redis); fi
-  if selected postgres; then names+=(postgres); fi
+  if selected s3 postgres; then names+=(postgres); fi
   if selected ecosystem; then names+=(patroni); fi
 
   [ ${#names[@]} -eq 0 ] || start_job images scripts/images.sh "$RAFTSMAN_IMAGES" "${names[@]}"

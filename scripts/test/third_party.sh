@@ -8,7 +8,7 @@ set -euo pipefail
 lane=$1
 up_flags=()
 case $lane in
-postgres) up_flags=(--image "$RAFTSMAN_IMAGES/postgres.tar") ;;
+s3 | postgres) up_flags=(--image "$RAFTSMAN_IMAGES/postgres.tar") ;;
 ecosystem)
   up_flags=(--image "$RAFTSMAN_IMAGES/patroni.tar")
   check "alert rules: syntax" scripts/promtool.sh check rules --lint-fatal cluster-configs/monitoring/alerts.yaml

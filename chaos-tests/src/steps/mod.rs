@@ -70,6 +70,7 @@ mod paired_writer;
 mod pod_fields;
 mod poller;
 mod postgres;
+mod postgres_backup;
 mod postgres_client;
 mod quota;
 mod raw;
@@ -97,6 +98,7 @@ mod tiebreaker;
 mod up_script;
 mod upgrade;
 mod vip;
+mod volume_backup;
 mod volume_fencing;
 
 use crate::cluster::Cluster;
@@ -188,7 +190,10 @@ impl Lane {
             Self::Federation => federation(),
             Self::Upgrade => upgrade::from_previous_release(),
             Self::Formats => upgrade::from_stored_formats(),
-            Self::S3 => vec![("backup: all masters are restored from SeaweedFS", s3_backup::restore_from_seaweedfs)],
+            Self::S3 => vec![
+                ("backup: all masters are restored from SeaweedFS", s3_backup::restore_from_seaweedfs),
+                ("backup: PostgreSQL survives the loss of all hosts", postgres_backup::survives_the_loss_of_all_hosts),
+            ],
             Self::OpenSearch => {
                 vec![("log shipping: OpenSearch gets a lost node's lines", log_shipping::to_opensearch)]
             }
@@ -302,6 +307,10 @@ fn restores() -> Vec<(&'static str, Step)> {
         ("backup: a new cluster from a file", backup::restore),
         ("backup: a lost quorum is recovered from one master", backup::recover_from_survivor),
         ("backup: all masters are lost, and restored from S3", s3_backup::restore_from_mock),
+        (
+            "backup: volumes come back as of one instant, in a new claim and a new cluster",
+            volume_backup::restore_with_data,
+        ),
     ]
 }
 

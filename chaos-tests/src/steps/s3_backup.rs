@@ -122,10 +122,10 @@ fn erase(master: &Path) -> Result<()> {
 }
 
 /// A `backup` section in the masters' configuration files, until it is dropped.
-struct BackupSection(Vec<(PathBuf, String)>);
+pub(super) struct BackupSection(Vec<(PathBuf, String)>);
 
 impl BackupSection {
-    fn add(c: &Cluster, section: &Value) -> Result<Self> {
+    pub(super) fn add(c: &Cluster, section: &Value) -> Result<Self> {
         let mut originals = Self(Vec::new());
         for path in c.masters().map(|master| c.dir().join(master).join("config.yaml")) {
             let text = std::fs::read_to_string(&path)?;

@@ -4,7 +4,7 @@ use crate::cluster::{Cluster, CommandOutput};
 use anyhow::{Context, Result, ensure};
 use raftsman_s3_mock::{ACCESS_KEY, BUCKET, SECRET_KEY};
 use serde_json::json;
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
@@ -21,6 +21,7 @@ const S3_PORT: u16 = 8333;
 /// Killed when dropped.
 pub struct SeaweedFs {
     server: Child,
+    weed: OsString,
     dir: tempfile::TempDir,
     address: String,
 }
@@ -40,25 +41,12 @@ impl SeaweedFs {
         let identity = json!({ "name": "raftsman", "credentials": credentials, "actions": ["Read", "Write", "List"] });
         std::fs::write(dir.path().join("s3.json"), json!({ "identities": [identity] }).to_string())?;
 
-        let log = File::create(dir.path().join("log"))?;
-        let server = command(c, &weed, dir.path())
-            .args(["server", "-dir=.", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false"])
-            .args(["-master.volumeSizeLimitMB=64", "-volume.max=32", "-filer.localSocket=filer.sock"])
-            .args(["-s3", "-s3.config=s3.json", "-s3.iam=false", "-s3.port.iceberg=0", "-s3.localSocket=s3.sock"])
-            .args(["-s3.cert.file=tls.crt", "-s3.key.file=tls.key"])
-            .args([format!("-s3.ip.bind={address}"), format!("-s3.port={S3_PORT}")])
-            .stdout(log.try_clone()?)
-            .stderr(log)
-            .spawn()?;
-        let this = Self { server, dir, address };
-
-        let listens = || Ok(TcpStream::connect((this.address.as_str(), S3_PORT)).is_ok());
-        c.wait("SeaweedFS listens", Duration::from_secs(120), listens)
-            .with_context(|| std::fs::read_to_string(this.dir.path().join("log")).unwrap_or_default())?;
+        let this = Self { server: spawn(c, &weed, dir.path(), &address)?, weed, dir, address };
+        this.wait_until_listening(c)?;
 
         let script = this.dir.path().join("script");
         std::fs::write(&script, format!("s3.bucket.create -name {BUCKET}\n"))?;
-        let shell = command(c, &weed, this.dir.path())
+        let shell = command(c, &this.weed, this.dir.path())
             .args(["shell", "-master=127.0.0.1:9333"])
             .stdin(File::open(script)?)
             .output()?;
@@ -66,6 +54,24 @@ impl SeaweedFs {
         ensure!(output.contains("created bucket"), "weed shell: {output}");
 
         Ok(this)
+    }
+
+    pub fn kill(&mut self) {
+        // It may have exited already.
+        let _ = self.server.kill();
+        let _ = self.server.wait();
+    }
+
+    /// Starts a killed server on its data. The cluster may have been created anew, with the same addresses.
+    pub fn resume(&mut self, c: &Cluster) -> Result<()> {
+        self.server = spawn(c, &self.weed, self.dir.path(), &self.address)?;
+        self.wait_until_listening(c)
+    }
+
+    fn wait_until_listening(&self, c: &Cluster) -> Result<()> {
+        let listens = || Ok(TcpStream::connect((self.address.as_str(), S3_PORT)).is_ok());
+        let log = || std::fs::read_to_string(self.dir.path().join("log")).unwrap_or_default();
+        c.wait("SeaweedFS listens", Duration::from_secs(120), listens).with_context(log).map(drop)
     }
 
     pub fn endpoint(&self) -> String {
@@ -79,10 +85,22 @@ impl SeaweedFs {
 
 impl Drop for SeaweedFs {
     fn drop(&mut self) {
-        // It may have exited already.
-        let _ = self.server.kill();
-        let _ = self.server.wait();
+        self.kill();
     }
+}
+
+fn spawn(c: &Cluster, weed: &OsStr, dir: &Path, address: &str) -> Result<Child> {
+    let log = File::create(dir.join("log"))?;
+    let server = command(c, weed, dir)
+        .args(["server", "-dir=.", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false"])
+        .args(["-master.volumeSizeLimitMB=64", "-volume.max=32", "-filer.localSocket=filer.sock"])
+        .args(["-s3", "-s3.config=s3.json", "-s3.iam=false", "-s3.port.iceberg=0", "-s3.localSocket=s3.sock"])
+        .args(["-s3.cert.file=tls.crt", "-s3.key.file=tls.key"])
+        .args([format!("-s3.ip.bind={address}"), format!("-s3.port={S3_PORT}")])
+        .stdout(log.try_clone()?)
+        .stderr(log)
+        .spawn()?;
+    Ok(server)
 }
 
 /// Runs `weed` in `dir`, which it also sees as /tmp, because it leaves sockets with fixed names there.

@@ -1,0 +1,224 @@
+//! PostgreSQL on a local-path volume is backed up to a real object store while it commits rows, and restored onto new hosts.
+//! Its node, the leader and the store are each killed during a backup, and again during the restore.
+
+use crate::cluster::{Cluster, CommandOutput};
+use crate::measurements::Measurements;
+use crate::steps::postgres_client::Connection;
+use crate::steps::s3_backup::BackupSection;
+use crate::steps::seaweedfs::SeaweedFs;
+use anyhow::{Context, Result, ensure};
+use serde_json::json;
+use std::net::SocketAddr;
+use std::process::Stdio;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use std::time::{Duration, Instant};
+
+const TIMEOUT: Duration = Duration::from_secs(240);
+const COMMIT_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Not the host of the object store.
+const NODE: &str = "n2";
+const NODE_PORT: u16 = 30432;
+
+/// The pre hook shows that a backup is between its passes, and keeps it there for a moment.
+const MANIFEST: &str = r#"
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: ledger}
+spec:
+  selector: {matchLabels: {app: ledger}}
+  template:
+    metadata:
+      labels: {app: ledger}
+      annotations: {pre.hook.backup.velero.io/command: '["sh", "-c", "touch /tmp/in-backup; sleep 5"]'}
+    spec:
+      nodeSelector: {kubernetes.io/hostname: n2}
+      securityContext: {runAsUser: 999, runAsGroup: 999}
+      containers:
+      - name: postgres
+        image: raftsman.local/postgres:1
+        volumeMounts: [{name: data, mountPath: /var/lib/postgresql}]
+  volumeClaimTemplates:
+  - metadata: {name: data}
+    spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: ledger}
+spec: {type: NodePort, selector: {app: ledger}, ports: [{port: 5432, nodePort: 30432}]}
+"#;
+
+/// Commits the rows 1, 2, 3 and so on, each until it is acknowledged.
+#[derive(Default)]
+struct Writer {
+    committed: AtomicU64,
+    is_stopped: AtomicBool,
+}
+
+impl Writer {
+    fn run(&self, address: SocketAddr) {
+        while self.commit_rows(address).is_err() && !self.is_stopped.load(SeqCst) {
+            std::thread::sleep(COMMIT_INTERVAL * 10);
+        }
+    }
+
+    fn commit_rows(&self, address: SocketAddr) -> Result<()> {
+        let mut connection = Connection::open(address)?;
+        while !self.is_stopped.load(SeqCst) {
+            let row = self.committed.load(SeqCst) + 1;
+            connection.query(&format!("INSERT INTO numbers VALUES ({row}) ON CONFLICT DO NOTHING"))?;
+            self.committed.store(row, SeqCst);
+            std::thread::sleep(COMMIT_INTERVAL);
+        }
+        Ok(())
+    }
+
+    /// Returns the rows that are committed, once there are new ones.
+    fn wait_for_progress(&self, c: &Cluster) -> Result<u64> {
+        let before = self.committed.load(SeqCst);
+        c.wait("rows are committed", TIMEOUT, || Ok(self.committed.load(SeqCst) > before + 20))?;
+        Ok(self.committed.load(SeqCst))
+    }
+}
+
+pub fn survives_the_loss_of_all_hosts(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
+    let mut store = SeaweedFs::start(c)?;
+    let dir = tempfile::tempdir()?;
+    let [passphrase, credentials, file] = ["passphrase", "credentials", "all.backup"].map(|name| dir.path().join(name));
+    std::fs::write(&passphrase, "correct horse battery staple\n")?;
+    std::fs::write(&credentials, raftsman_s3_mock::credentials())?;
+
+    let s3 = json!({
+        "bucket": raftsman_s3_mock::BUCKET, "endpoint": store.endpoint(), "caFile": store.ca_file(),
+        "credentialsFile": credentials,
+    });
+    let section = BackupSection::add(
+        c,
+        &json!({ "volumes": true, "freezeTimeout": "1m", "passphraseFile": passphrase, "s3": s3 }),
+    )?;
+    c.masters().iter().try_for_each(|master| c.host("kill", master))?;
+    c.masters().iter().try_for_each(|master| c.host("start", master))?;
+    c.wait_for_masters(&c.masters())?;
+
+    c.apply(MANIFEST)?;
+    query(c, "CREATE TABLE IF NOT EXISTS numbers (n bigint PRIMARY KEY)")?;
+    // So that a restore lasts long enough to be interrupted.
+    c.k("exec ledger-0 -- dd if=/dev/urandom of=/var/lib/postgresql/ballast bs=1M count=200")?;
+    let checksum = || c.k("exec ledger-0 -- md5sum /var/lib/postgresql/ballast");
+    let ballast = checksum()?;
+
+    let with_passphrase = format!("--passphrase-file {}", passphrase.display());
+    let writer = Writer::default();
+    let address = address(c)?;
+    let rows_before_backup = std::thread::scope(|scope| {
+        scope.spawn(|| writer.run(address));
+        let result = interrupt_backups(c, &writer, &mut store).and_then(|()| {
+            let rows = writer.wait_for_progress(c)?;
+            c.raftsman(&format!("backup {} --with-keys {with_passphrase}", file.display()))?.ok()?;
+            Ok(rows)
+        });
+        writer.is_stopped.store(true, SeqCst);
+        result
+    })?;
+
+    drop(section);
+    store.kill();
+    c.raftsman(&format!("down --name {}", c.name))?.ok()?;
+
+    let start = Instant::now();
+    let image = format!("{}/postgres.tar", std::env::var("RAFTSMAN_IMAGES").context("RAFTSMAN_IMAGES")?);
+    c.raftsman(&format!(
+        "up --name {} --no-sample --image {image} --restore {} {with_passphrase}",
+        c.name,
+        file.display()
+    ))?
+    .ok()?;
+    interrupt_restore(c, &mut store)?;
+    c.raftsman("restore --volumes")?.ok()?;
+
+    let counts = query(c, "SELECT count(*) FROM numbers UNION ALL SELECT max(n) FROM numbers")?;
+    measurements.add("restore of PostgreSQL through three faults", start.elapsed());
+    let [count, highest] = &counts[..] else { anyhow::bail!("unexpected result: {counts:?}") };
+    ensure!(count == highest, "{count} rows, but the highest is {highest}");
+    ensure!(count.parse::<u64>()? >= rows_before_backup, "{count} rows, but {rows_before_backup} preceded the backup");
+    ensure!(checksum()? == ballast, "the large file differs");
+
+    c.k("delete statefulset/ledger service/ledger pvc/data-ledger-0 --timeout=90s").map(drop)
+}
+
+fn interrupt_backups(c: &Cluster, writer: &Writer, store: &mut SeaweedFs) -> Result<()> {
+    writer.wait_for_progress(c)?;
+    let without_node = back_up_with(c, || c.host("kill", NODE))?;
+    ensure!(without_node.code == 1 && without_node.stdout.contains("data-ledger-0 is missing in"), "{without_node:?}");
+    c.host("start", NODE)?;
+
+    writer.wait_for_progress(c)?;
+    let leader = c.leader()?;
+    back_up_with(c, || c.host("kill", &leader))?.ok().context("the next leader must finish the backup")?;
+    c.host("start", &leader)?;
+
+    writer.wait_for_progress(c)?;
+    let without_store = back_up_with(c, || {
+        store.kill();
+        Ok(())
+    })?;
+    ensure!(without_store.code == 1 && without_store.stdout.contains(" is missing in"), "{without_store:?}");
+    store.resume(c)
+}
+
+/// Injects a fault between the two passes of a backup, and returns the outcome.
+fn back_up_with(c: &Cluster, fault: impl FnOnce() -> Result<()>) -> Result<CommandOutput> {
+    c.wait("the pod can be reached", TIMEOUT, || c.k("exec ledger-0 -- rm -f /tmp/in-backup").map(|_| true))?;
+    let backup = c.raftsman_command("backup --volumes").stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+
+    let reached = c.wait("the pre hook runs", TIMEOUT, || c.k("exec ledger-0 -- ls /tmp/in-backup").map(|_| true));
+    let injected = reached.and_then(|_| fault());
+    let output = backup.wait_with_output()?;
+    injected.map(|()| CommandOutput::from_output(output))
+}
+
+/// The store is down at the start. After each fault, the volume's directory must still be absent.
+fn interrupt_restore(c: &Cluster, store: &mut SeaweedFs) -> Result<()> {
+    let volumes = c.dir().join(NODE).join("node/local-path");
+    let directory = volumes.join(c.field("pvc data-ledger-0", ".spec.volumeName")?);
+    let mut attempts = Vec::new();
+    let mut wait_for_new_attempt = || {
+        c.wait("a new attempt writes files", TIMEOUT, || {
+            let jobs = std::fs::read_dir(volumes.join(".backups/jobs"))?.flatten().map(|job| job.path());
+            let new: Vec<_> =
+                jobs.filter(|job| job.join("scratch/volume/ballast").exists() && !attempts.contains(job)).collect();
+            attempts.extend(new.iter().cloned());
+            Ok(!new.is_empty())
+        })
+    };
+
+    store.resume(c)?;
+    let leader = c.leader()?;
+    wait_for_new_attempt()?;
+    c.host("kill", &leader)?;
+    ensure!(!directory.exists(), "the volume appeared although the leader was killed");
+    c.host("start", &leader)?;
+
+    wait_for_new_attempt()?;
+    c.host("kill", NODE)?;
+    ensure!(!directory.exists(), "the volume appeared although its node was killed");
+    c.host("start", NODE)?;
+
+    wait_for_new_attempt()?;
+    store.kill();
+    ensure!(!directory.exists(), "the volume appeared although the store was killed");
+    store.resume(c)
+}
+
+fn address(c: &Cluster) -> Result<SocketAddr> {
+    Ok(SocketAddr::new(c.address(NODE)?.parse()?, NODE_PORT))
+}
+
+fn query(c: &Cluster, sql: &str) -> Result<Vec<String>> {
+    let mut rows = Vec::new();
+    c.wait("PostgreSQL answers", TIMEOUT, || {
+        rows = Connection::open(address(c)?)?.query(sql)?;
+        Ok(true)
+    })?;
+    Ok(rows)
+}
