@@ -1,7 +1,9 @@
 //! The end-to-end steps, in order. Each starts from the state that the previous one left, and leaves behind only what
 //! the next one needs.
 
+mod access;
 mod addons;
+mod alerts;
 mod api_extensions;
 mod api_sla;
 mod autoscaling;
@@ -18,6 +20,7 @@ mod controllers;
 mod counter_pod;
 mod csi;
 mod dashboard;
+mod dashboard_failures;
 mod deploy;
 mod device_plugin;
 mod devices;
@@ -100,6 +103,7 @@ mod upgrade;
 mod vip;
 mod volume_backup;
 mod volume_fencing;
+mod volume_move;
 
 use crate::cluster::Cluster;
 use crate::measurements::Measurements;
@@ -242,6 +246,7 @@ fn life() -> Vec<(&'static str, Step)> {
         ("scheduling: simulated nodes run hundreds of pods", scheduler_profiles::simulated_nodes),
         ("statefulset: names, order, updates", stateful_set::lifecycle),
         ("storage: claims, volumes, directories", storage::claims),
+        ("storage: a claim is moved, exported and imported", volume_move::move_export_import),
         ("node: metrics of a pod and its volumes", node_metrics::of_a_pod),
         ("storage: CSI volumes: attach, expand, raw block", csi::volumes),
         ("devices: two cards, three pods, and a driver", devices::claims),
@@ -260,6 +265,7 @@ fn life() -> Vec<(&'static str, Step)> {
         ("api: an aggregated API group", api_extensions::aggregated_api),
         ("autoscaling: custom and external metrics from an adapter", autoscaling::by_metrics),
         ("api: a pod's token is limited by its role", service_accounts::tokens),
+        ("access: a kubeconfig for one namespace is granted and revoked", access::grant_and_revoke),
         ("api: the kubelet API delegates authorization", kubelet_api::access),
         ("api: a pod gets its certificate from a signer", certificates::pod_certificate),
         ("api: a quota holds under fifty concurrent clients", quota::concurrent_creates),
@@ -281,6 +287,10 @@ fn deaths() -> Vec<(&'static str, Step)> {
         ("history: lists and watches resume on another master", history::survives_restart),
         ("failover: masters are killed", failover::masters),
         ("dashboard: stays usable while the leader dies", dashboard::user_session),
+        (
+            "dashboard: no all-clear while a host, the quorum or the token is lost",
+            dashboard_failures::gives_no_false_all_clear,
+        ),
         ("upgrade: the procedure only, with the same binary on both sides", upgrade::with_same_binary),
         ("local: status, kubeconfig, and up restarts hosts that are down", local::lifecycle),
         ("local: an unsuitable machine gets a one-line error", local::preflight_errors),
@@ -339,8 +349,9 @@ fn losses() -> Vec<(&'static str, Step)> {
 
 fn fencing() -> Vec<(&'static str, Step)> {
     vec![
-        // The first three are here because they mostly wait, like the others.
+        // The first four are here because they mostly wait, like the others.
         ("node loss: a node is deleted, and comes back", node_loss::node_deleted),
+        ("alerts: Alertmanager shows a dead node for as long as it is dead", alerts::in_alertmanager),
         ("storage: a dead file server blocks no other pod", file_server::hangs),
         ("history: a compacted revision returns 410, and clients can resume", expired::compacted_revision),
         ("fencing: a node is cut off, and nothing runs twice", fencing::partitioned_node),

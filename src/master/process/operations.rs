@@ -7,6 +7,7 @@ use raftsman_logs::search::Coordinator;
 use raftsman_master_admin::{MemberOperations, SupportOperations};
 use raftsman_master_backups::VolumeBackups;
 use raftsman_master_federation::Federation;
+use raftsman_master_problems::ProblemMonitor;
 use raftsman_util::metrics::Registry;
 use raftsman_util::panic_guard;
 use serde_json::{Value, json};
@@ -25,12 +26,17 @@ pub struct MasterOperations {
     pub log_search: Option<Arc<Coordinator>>,
     pub federation: Option<Arc<Federation>>,
     pub volume_backups: Option<Arc<VolumeBackups>>,
+    pub problems: Option<Arc<ProblemMonitor>>,
 }
 
 #[async_trait::async_trait]
 impl Operations for MasterOperations {
     fn is_open(&self, path: &[&str]) -> bool {
         Federation::is_open(path) || self.members.as_ref().is_some_and(|members| members.is_open(path))
+    }
+
+    fn filters_by_user(&self, path: &[&str]) -> bool {
+        path == ["problems"]
     }
 
     fn moves_service(&self, method: &Method, path: &[&str]) -> bool {
@@ -49,6 +55,7 @@ impl Operations for MasterOperations {
         let mut text = [registry.encode(), raftsman_master_leader::metrics::render()].concat();
         text.extend(self.members.iter().map(Operations::metrics));
         text.extend(self.federation.iter().map(|federation| federation.metrics()));
+        text.extend(self.problems.iter().map(|problems| problems.metrics()));
         text
     }
 
@@ -58,6 +65,10 @@ impl Operations for MasterOperations {
             // POST, although nothing changes: writes below `/raftsman/` need an administrator's rights.
             ("POST", ["support", part @ ..]) => match &self.support {
                 Some(support) => Ok(support.part(part).await?.map(|body| (200, body))),
+                None => Ok(None),
+            },
+            ("GET", ["problems"]) => match self.problems.as_ref().zip(operation.user.as_ref()) {
+                Some((problems, user)) => Ok(Some((200, json!(problems.list(user).await)))),
                 None => Ok(None),
             },
             (_, ["federation", ..]) => match &self.federation {

@@ -248,6 +248,7 @@ impl HostConfig {
         problems.extend(self.backup.iter().flat_map(BackupConfig::validate));
         problems.extend(self.backup.iter().flat_map(|backup| backup.validate_volumes(&self.data_dir)));
         problems.extend(self.encryption.validate());
+        problems.extend(crate::AlertReceiver::validate_all(&self.alerts));
         problems.extend(self.logs.iter().flat_map(LogsConfig::validate));
 
         problems

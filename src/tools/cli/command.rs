@@ -39,6 +39,9 @@ pub enum Command {
     Version(version::VersionOptions),
     /// Restart the masters one at a time with the currently installed binary
     Upgrade(masters::Upgrade),
+    /// Give a person a kubeconfig for one namespace, or take it back
+    #[command(subcommand)]
+    Access(crate::access::AccessCommand),
     /// Manage masters: list, join, promote, remove, replace, transfer leadership
     #[command(subcommand)]
     Members(members::MembersCommand),
@@ -48,6 +51,9 @@ pub enum Command {
     /// Show the status of encryption at rest, or rotate each master's key
     #[command(subcommand)]
     Encryption(encryption::EncryptionCommand),
+    /// List claims, move one to another node or class, or export and import its files
+    #[command(subcommand)]
+    Volume(crate::volume::VolumeCommand),
     /// List, adopt or remove volume directories and pods that nodes keep but the API does not know
     #[command(subcommand)]
     Orphans(crate::orphans::OrphansCommand),
@@ -97,6 +103,7 @@ async fn dispatch(command: Command) -> anyhow::Result<ExitCode> {
         Command::Check(options) => check::run(&options).await,
         Command::Version(options) => version::run(&options).await,
         Command::Upgrade(upgrade) => upgrade.run().await,
+        Command::Access(command) => crate::access::run(command).await,
         Command::Members(command) => members::run(command).await,
         Command::Federation(command) => crate::federation::run(command).await,
         Command::Encryption(command) => encryption::run(command).await,
@@ -104,6 +111,7 @@ async fn dispatch(command: Command) -> anyhow::Result<ExitCode> {
         Command::SupportBundle(options) => support::run(&options).await,
         Command::Pki(command) => pki::run(command).await,
         Command::Orphans(command) => crate::orphans::run(command).await,
+        Command::Volume(command) => crate::volume::run(command).await,
         Command::Completion(options) => {
             raftsman_client::output::write_verbatim(&completion::script(&options.shell.to_string(), "raftsman")?);
             Ok(ExitCode::SUCCESS)

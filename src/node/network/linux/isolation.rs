@@ -1,8 +1,8 @@
 //! Applies NetworkPolicy isolation to a pod from before its interface is created until after it is removed.
 
 use super::{LinuxConfig, LinuxNetwork};
-use crate::dns::table_owner;
-use crate::interface::{ClusterHosts, NetworkError};
+use crate::dns::{Binding, table_owner};
+use crate::interface::{ClusterHosts, NetworkError, NodeNetwork};
 use crate::links::Namespace;
 use crate::policy::{OwnedTables, PolicyTables};
 use std::io;
@@ -14,8 +14,9 @@ use std::sync::Arc;
 pub(super) async fn open_owned_tables(
     config: &LinuxConfig,
     namespace: &Namespace,
+    inherited: Option<OwnedFd>,
 ) -> Result<(OwnedTables, OwnedFd), NetworkError> {
-    let inherited = table_owner::retrieve(config.resolver.directory.clone()).await;
+    let inherited = table_owner::retrieve(config.resolver.directory.clone()).await.or(inherited);
 
     let table = config.table.clone();
     let prefix = config.prefix.clone();
@@ -29,6 +30,32 @@ pub(super) async fn open_owned_tables(
 }
 
 impl LinuxNetwork {
+    /// A descriptor of the socket that owns the tables which outlast a reload of the host's firewall. They last for as long
+    /// as any process has one.
+    ///
+    /// # Errors
+    /// The process is out of descriptors.
+    pub async fn table_owner(&self) -> Result<OwnedFd, NetworkError> {
+        let descriptor = self.policies.lock().await.table_owner();
+
+        descriptor.map_err(|error| NetworkError::kernel("duplicate the socket that owns nftables tables", error))
+    }
+
+    /// Starts or updates the resolver, and directs queries to it.
+    pub(super) async fn configure_resolver(&self, node: &NodeNetwork) -> Result<(), NetworkError> {
+        let address = node.dns_ip;
+        let map_port = async || self.with_policies(move |tables| tables.map_dns_port(address)).await;
+
+        // Queries move to the new sockets, and wait there, before a resolver of 0.2.0 closes those on port 53.
+        if self.resolver.bind(node).await? == Binding::New {
+            map_port().await?;
+        }
+        self.resolver.configure(node).await?;
+
+        // Only now has the resolver given up an owner socket that this agent failed to inherit.
+        map_port().await
+    }
+
     /// Updates everything that depends on the hosts. A failure of one part does not stop the others.
     pub(super) async fn protect_hosts(&self, hosts: Arc<ClusterHosts>) -> Result<(), NetworkError> {
         let masters = hosts.masters.clone();

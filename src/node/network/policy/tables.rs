@@ -25,6 +25,11 @@ impl PolicyTables {
         Self { ordinary: TableSet::new(name, sockets, guard), owned }
     }
 
+    /// See [`OwnedTables::descriptor`].
+    pub fn table_owner(&self) -> std::io::Result<std::os::fd::OwnedFd> {
+        self.owned.descriptor()
+    }
+
     pub fn set_hosts(&mut self, hosts: &Arc<ClusterHosts>) -> Result<(), NetworkError> {
         self.with_both(|tables| tables.guard.set_hosts(Arc::clone(hosts)))
     }
@@ -50,6 +55,11 @@ impl PolicyTables {
     /// Removes the pod's addresses.
     pub fn detach(&mut self, uid: &str) -> Result<(), NetworkError> {
         self.with_both(|tables| tables.for_each_family(|table| table.detach(uid)).and(tables.guard.detach(uid)))
+    }
+
+    /// Maps port 53 of `address` to the resolver's. It is here because the owned tables share one socket.
+    pub fn map_dns_port(&mut self, address: IpAddr) -> Result<(), NetworkError> {
+        self.owned.map_dns_port(address)
     }
 
     /// The addresses of tenants' pods, each with its namespace.

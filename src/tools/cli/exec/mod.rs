@@ -2,7 +2,7 @@
 //!
 //! Mirrors Kubernetes' `staging/src/k8s.io/kubectl/pkg/cmd/exec/exec.go`.
 
-mod session;
+pub(crate) mod session;
 mod terminal;
 #[cfg(test)]
 mod tests;
@@ -84,7 +84,7 @@ pub async fn run(options: &ExecOptions) -> anyhow::Result<ExitCode> {
     };
     let request =
         Request::new(Pod::url_path(&(), Some(text("namespace")))).exec(name, &options.command, &parameters)?;
-    let connection = cluster.client().connect(request).await.map_err(|error| exec_error(&error, name))?;
+    let connection = cluster.connect(request).await.map_err(|error| exec_error(&error, name))?;
 
     let raw = if tty { Some(RawMode::enter()?) } else { None };
     let status = session::run(connection, &parameters).await;
@@ -128,7 +128,7 @@ async fn pods_from_manifest(cluster: &Cluster, options: &ExecOptions) -> anyhow:
 }
 
 /// Reports the server's message without the kube client's wrapping.
-fn exec_error(error: &kube::Error, pod: &str) -> anyhow::Error {
+pub(crate) fn exec_error(error: &kube::Error, pod: &str) -> anyhow::Error {
     match error {
         kube::Error::Api(status) => {
             anyhow::anyhow!("Error from server ({}): {}", status.reason, status.message)
