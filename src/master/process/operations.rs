@@ -5,6 +5,7 @@ use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::{Operation, Operations};
 use raftsman_logs::search::Coordinator;
 use raftsman_master_admin::{MemberOperations, SupportOperations};
+use raftsman_master_backups::VolumeBackups;
 use raftsman_master_federation::Federation;
 use raftsman_master_problems::ProblemMonitor;
 use raftsman_util::metrics::Registry;
@@ -24,6 +25,7 @@ pub struct MasterOperations {
     /// `None` if the cluster keeps no logs.
     pub log_search: Option<Arc<Coordinator>>,
     pub federation: Option<Arc<Federation>>,
+    pub volume_backups: Option<Arc<VolumeBackups>>,
     pub problems: Option<Arc<ProblemMonitor>>,
 }
 
@@ -71,6 +73,10 @@ impl Operations for MasterOperations {
             },
             (_, ["federation", ..]) => match &self.federation {
                 Some(federation) => Ok(federation.execute(&operation).await?.map(|body| (200, body))),
+                None => Ok(None),
+            },
+            (_, ["volume-backups" | "volume-restores", ..]) => match &self.volume_backups {
+                Some(backups) => Ok(backups.execute(&operation).await?.map(|body| (200, body))),
                 None => Ok(None),
             },
             _ => match &self.members {

@@ -125,6 +125,7 @@ fn operations(
         support: Some(master.support.clone()),
         log_search: search_coordinator(&master.config, &master.credentials, &master.store, &master.nodes),
         federation: Some(master.federation.clone()),
+        volume_backups: Some(master.volume_backups.clone()),
         problems: Some(problems),
     }
 }

@@ -9,6 +9,7 @@ mod deleted_files;
 mod etc_files;
 mod events;
 mod exec;
+mod freeze;
 mod full_disk;
 mod held_socket;
 mod id_ranges;
@@ -42,6 +43,7 @@ mod users;
 
 pub use app_armor::has_app_armor;
 pub use config::PodsConfig;
+pub use freeze::FrozenPod;
 pub use held_socket::held_socket;
 pub(crate) use lease_page::LeasePage;
 pub use local::LocalPods;
