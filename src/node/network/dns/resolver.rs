@@ -38,8 +38,8 @@ pub enum Binding {
 }
 
 enum Command {
-    /// Keep these sockets for the next process.
-    Reserve(DnsSockets),
+    /// Keep these sockets for the next process, instead of any earlier ones.
+    Reserve(Option<DnsSockets>),
     Configure(ResolverConfig),
     Services(ServiceUpdate),
     Tenants(Vec<(IpAddr, String)>),
@@ -72,9 +72,11 @@ impl Resolver {
     pub async fn bind(&self, node: &NodeNetwork) -> Result<Binding, NetworkError> {
         let config = resolver_config(node);
         let address = config.address;
+        // Those of a failed attempt would pass for another program's.
+        self.send_command(Command::Reserve(None)).await?;
 
         match self.namespace.run(move || Ok(DnsSockets::bind(address))).await? {
-            Ok(sockets) => self.send_command(Command::Reserve(sockets)).await.map(|()| Binding::New),
+            Ok(sockets) => self.send_command(Command::Reserve(Some(sockets))).await.map(|()| Binding::New),
             Err(cause) if self.launcher.listens_elsewhere(config).await => {
                 Err(ResolverError::Listen { address, cause }.into())
             }
@@ -180,7 +182,7 @@ impl ProcessSupervisor {
     async fn handle(&mut self, command: Command) -> Result<(), NetworkError> {
         let request = match command {
             Command::Reserve(sockets) => {
-                self.reserved = Some(sockets);
+                self.reserved = sockets;
                 return Ok(());
             }
             Command::Configure(config) => {
