@@ -58,7 +58,6 @@ pub fn restore_with_data(c: &Cluster, measurements: &mut Measurements) -> Result
     )?;
     c.masters().iter().try_for_each(|master| c.host("kill", master))?;
     c.masters().iter().try_for_each(|master| c.host("start", master))?;
-    drop(section);
     c.wait_for_masters(&c.masters())?;
 
     c.apply(&manifest())?;
@@ -80,6 +79,7 @@ pub fn restore_with_data(c: &Cluster, measurements: &mut Measurements) -> Result
     c.apply(&pod("reader", "sleep 100000", &["copy"]).to_string())?;
     c.wait("the new claim has the rows", TIMEOUT, || Ok(count_rows(&read(c, "reader", "/copy/rows")?)? >= before))?;
 
+    drop(section);
     c.raftsman(&format!("down --name {}", c.name))?.ok()?;
     let stock_rows = count_rows(&dump_with_stock_restic(repository, &passphrase)?)?;
     let files_before = list_files(&shared)?;

@@ -13,7 +13,7 @@ use http::Method;
 use raftsman_api::volumes::{DIRECTORY_CREATED, HOSTNAME, LOCAL_PATH, LOCAL_PATH_NODE, PROVISIONED_BY};
 use raftsman_apimachinery::value::At;
 use raftsman_backup::volumes::{
-    BACKUPS_PATH, Listing, Quality, RESTORE_ORDER, RESTORE_STATUS, RestorePhase, VolumeCopy, best_copy,
+    BACKUPS_PATH, ClaimedVolume, Listing, Quality, RESTORE_ORDER, RESTORE_STATUS, RestorePhase, VolumeCopy, best_copy,
 };
 use raftsman_client::connect::Cluster;
 use serde_json::{Value, json};
@@ -68,6 +68,9 @@ impl VolumeOptions {
     async fn restore_claim(&self, cluster: &Cluster, source: &str) -> anyhow::Result<ExitCode> {
         let listing: Listing = serde_json::from_value(cluster.read(BACKUPS_PATH).await?)?;
         let copy = self.choose(&listing, cluster.namespace(), path_segment(source)?)?;
+        if let Some(line) = describe_later_copy(&listing, copy).filter(|_| self.from.is_none()) {
+            raftsman_client::outln!("{line}");
+        }
 
         let namespace = path_segment(self.to_namespace.as_deref().unwrap_or(cluster.namespace()))?;
         let name = path_segment(self.to.as_deref().unwrap_or(source))?;
@@ -152,11 +155,32 @@ async fn follow_all(cluster: &Cluster) -> anyhow::Result<ExitCode> {
         raftsman_client::outln!("No volume is being restored.");
     }
 
+    let listing: Listing = serde_json::from_value(cluster.read(BACKUPS_PATH).await?)?;
+    let restored = restores.iter().filter(|restore| restore.status.phase == RestorePhase::Restored);
+    let outdated: Vec<String> =
+        restored.filter_map(|restore| describe_later_copy(&listing, restore.copy.as_ref()?)).collect();
+    outdated.iter().for_each(|line| raftsman_client::outln!("{line}"));
+
     let is_good = restores.iter().all(|restore| match restore.status.phase {
         RestorePhase::Restored => restore.copy.as_ref().is_none_or(|copy| copy.quality == Quality::Consistent),
         phase => phase == RestorePhase::Kept,
     });
-    Ok(if is_good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(if is_good && outdated.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Says so if a volume's last copy was passed over for a better, but older one.
+fn describe_later_copy(listing: &Listing, chosen: &VolumeCopy) -> Option<String> {
+    let copies =
+        listing.copies.iter().filter(|copy| copy.volume.uid == chosen.volume.uid && copy.epoch == chosen.epoch);
+    let last = copies.max_by_key(|&copy| &copy.run).filter(|last| last.quality < chosen.quality)?;
+
+    let ClaimedVolume { namespace, claim, .. } = &chosen.volume;
+    Some(format!(
+        "{namespace}/{claim}: the data is that of {}, because the copy in {} is {}",
+        chosen.run,
+        last.run,
+        last.quality.as_str()
+    ))
 }
 
 async fn read_if_exists(cluster: &Cluster, path: &str) -> anyhow::Result<Option<Value>> {
@@ -216,7 +240,6 @@ fn new_volume(copy: &VolumeCopy, claim: &Value, node: &Value) -> Value {
 mod tests {
     use super::*;
     use clap::Parser;
-    use raftsman_backup::volumes::ClaimedVolume;
 
     #[derive(Parser)]
     struct Line {
@@ -246,5 +269,9 @@ mod tests {
 
         let flags = ["", "--from 2", "--from 2 --allow-partial", "--from 3 --allow-partial", "--from 4"];
         assert_eq!(flags.map(chosen), [Some("1"), None, Some("2"), None, None]);
+
+        let own = Listing { runs: Vec::new(), copies: listing.copies[..3].to_vec() };
+        let notice = describe_later_copy(&own, &own.copies[0]).unwrap();
+        assert_eq!(notice, "shop/db: the data is that of 1, because the copy in 3 is missing");
     }
 }
