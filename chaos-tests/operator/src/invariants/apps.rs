@@ -79,7 +79,10 @@ pub fn replicas_fail_over(ledger: &Ledger, seen: &Observation) -> Option<Violati
 /// In a cluster without faults or orphans, each app has one pod, and the connections that no policy denies succeed.
 pub fn all_serve(ledger: &Ledger, seen: &AppObservation) -> Option<Violation> {
     let is_listed = |index: usize| seen.pods.iter().flatten().any(|pod| pod.app == index);
-    let mut expected = deployed(ledger).filter(|(index, app)| app.is_replaced() || is_listed(*index));
+    // A restore can bring back a pod whose volume was deleted with it. It waits for a person, as with a CSI driver.
+    let may_lack_volume = |app: &App| ledger.is_rewound && app.volume == Volume::Ephemeral;
+    let mut expected =
+        deployed(ledger).filter(|(index, app)| (app.is_replaced() || is_listed(*index)) && !may_lack_volume(app));
 
     if let Some((index, app)) = expected.find(|(index, _)| seen.live_pods(*index) != 1) {
         let detail = format!("app {index} ({app}) has {} running pods", seen.live_pods(index));
