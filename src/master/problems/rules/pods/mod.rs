@@ -4,7 +4,7 @@ mod partial;
 
 use super::{LONG_GRACE, NEWS_PERIOD, SHORT_GRACE, Timing, add, describe, reference, shell_word, workloads};
 use jiff::Timestamp;
-use partial::{Container, Detail, Pod, timestamp};
+use partial::{Container, Detail, Owner, Pod, timestamp};
 use raftsman_api::fencing::REPLACED_CONDITION;
 use raftsman_api::problems::{ObjectRef, Problem, Scope, Severity};
 use raftsman_state::Object;
@@ -216,8 +216,8 @@ fn crashed(container: &Container, last_run: &Detail) -> PodFailure {
 
 fn unreadiness(pod: &Pod) -> Option<PodFailure> {
     let created = timestamp(&pod.metadata.creation_timestamp);
-    // A controller reports by itself if none of its pods is ready.
-    let grace = if pod.controller().is_some() { LONG_GRACE } else { SHORT_GRACE };
+    // The status of a built-in controller tells if none of its pods is ready. That of another kind is not read.
+    let grace = if pod.controller().is_some_and(Owner::is_built_in) { LONG_GRACE } else { SHORT_GRACE };
 
     if pod.spec.node_name.is_empty() {
         return Some(match pod.failed_condition("PodScheduled") {
@@ -276,9 +276,7 @@ fn workload(object: &Object, pod: &Pod) -> Option<ObjectRef> {
     }
 
     // An owner reference does not name a resource. That of a custom kind is left out.
-    let group = owner.api_version.rsplit_once('/').map_or("", |(group, _)| group);
-    let is_built_in = matches!(group, "" | "apps" | "batch");
-    let resource = if is_built_in { format!("{}s", owner.kind.to_lowercase()) } else { String::new() };
+    let resource = if owner.is_built_in() { format!("{}s", owner.kind.to_lowercase()) } else { String::new() };
 
-    Some(ObjectRef::api(group, &resource, &owner.kind, namespace, &owner.name))
+    Some(ObjectRef::api(owner.group(), &resource, &owner.kind, namespace, &owner.name))
 }

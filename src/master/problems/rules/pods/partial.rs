@@ -91,6 +91,16 @@ pub struct Detail {
     pub finished_at: Option<Time>,
 }
 
+impl Owner {
+    pub fn group(&self) -> &str {
+        self.api_version.rsplit_once('/').map_or("", |(group, _)| group)
+    }
+
+    pub fn is_built_in(&self) -> bool {
+        matches!(self.group(), "" | "apps" | "batch")
+    }
+}
+
 impl Pod {
     pub fn condition(&self, kind: &str) -> Option<&Condition> {
         self.status.conditions.iter().find(|condition| condition.kind == kind)
