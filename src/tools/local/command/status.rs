@@ -65,7 +65,8 @@ pub async fn collect_report(
             line.ready = Some("down".to_owned());
         }
 
-        if !probe.is_ready() {
+        // Without a quorum no master is ready, which needs no second entry.
+        if !probe.is_ready() && (report.can_read() || state.pid.is_none() || state.is_cut) {
             report.problems.add_observed(state.problem("MasterNotReady", ObjectRef::master(&host.name), cluster, host));
         }
     }
