@@ -6,6 +6,7 @@ use jiff::Timestamp;
 use raftsman_api::problems::{PROBLEMS_PATH, Problem, ProblemList, Scope, Severity, State, plain};
 use raftsman_apimachinery::duration;
 use raftsman_client::connect::{Cluster, NoResponse};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// After a master without a quorum has responded, how long to wait for one that has it. That one may be waiting for
@@ -76,7 +77,7 @@ impl Problems {
         let mut pending: FuturesUnordered<_> = (0..api.masters().count()).map(query).collect();
 
         let mut stale: Vec<Self> = Vec::new();
-        let mut failures = Vec::new();
+        let mut servers_by_failure = BTreeMap::<String, Vec<String>>::new();
         loop {
             let next = match stale.is_empty() {
                 true => pending.next().await,
@@ -87,9 +88,12 @@ impl Problems {
             match parse_response(response) {
                 Ok(list) if list.unknown.is_none() => return Self::from_list(index, list),
                 Ok(list) => stale.push(Self::from_list(index, list)),
-                Err(reason) => failures.push(format!("{}: {reason}", api.masters().name(index))),
+                Err(reason) => servers_by_failure.entry(reason).or_default().push(api.masters().name(index)),
             }
         }
+
+        let failures: Vec<String> =
+            servers_by_failure.iter().map(|(reason, servers)| format!("{}: {reason}", servers.join(", "))).collect();
 
         let age = |list: &Self| list.stale_source.as_ref().map_or(i64::MAX, |source| source.age_seconds);
         let no_list = || Self::unknown(&format!("no master lists its problems: {}", failures.join("; ")));
