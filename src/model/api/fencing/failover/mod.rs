@@ -23,7 +23,7 @@ pub use reason::WaitReason;
 pub use release::{PROTECTED_CONDITION, StorageLookup, release_wait, unrevocable_volume};
 pub use storage::{fences_while_running, is_tied_to_node, may_be_remote, scratch_volume, storage_wait};
 
-use super::{ANNOTATION, FREEZE, KUBERNETES, has_identity};
+use super::{ANNOTATION, FREEZE, has_identity};
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 
@@ -138,7 +138,7 @@ fn overlap_wait(pod: &Pod, lookup: &impl FailoverLookup) -> Option<WaitReason> {
     let reuses_name = matches!(Owner::of(pod), Some(Owner::StatefulSet));
     lookup.release_wait(pod).filter(|reason| match reason {
         WaitReason::UnboundClaim => false,
-        WaitReason::UnrevocableVolume(_) => reuses_name || fencing_annotation(pod) != Some(KUBERNETES),
+        WaitReason::UnrevocableVolume(_) => true,
         _ => reuses_name,
     })
 }

@@ -1,5 +1,5 @@
 use super::*;
-use crate::fencing::{CONDITION, FencingPolicy};
+use crate::fencing::{CONDITION, FencingPolicy, KUBERNETES};
 use crate::volumes::HOSTNAME;
 use k8s_openapi::api::core::v1::PersistentVolume;
 use raftsman_config::FencingMode;
@@ -155,6 +155,14 @@ fn annotations_and_foreign_schedulers_change_the_outcome() {
     ] {
         assert_eq!(outcomes(&pod, &disk()), [expected, "Evict"], "{:?}", pod.metadata.annotations);
     }
+}
+
+#[test]
+fn a_pod_that_declines_fencing_is_not_replaced_while_it_may_write() {
+    let pod = annotated(pod(REPLICA_SET, &[claim()]), ANNOTATION, KUBERNETES);
+    let nfs = json!({"nfs": {"server": "files.example", "path": "/"}});
+
+    assert_eq!(outcomes(&pod, &nfs), ["UnrevocableVolume", "Evict"]);
 }
 
 #[test]
