@@ -18,7 +18,7 @@ use super::pod::explain_rejection;
 use super::remote::{self, RemoteError, mebibytes};
 use anyhow::{Context, anyhow, bail, ensure};
 use clap::Args;
-use journal::{MOVE_LABEL, Phase};
+use journal::{MOVE_LABEL, Phase, SavedVolume};
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::quantity::Quantity;
 use raftsman_apimachinery::value::At;
@@ -144,6 +144,15 @@ async fn observe(cluster: &Cluster, request: &Request) -> anyhow::Result<Observe
         }
     }
     Ok(observed)
+}
+
+fn kept_copy_notice(SavedVolume { name, reclaim_policy }: &SavedVolume) -> String {
+    if reclaim_policy == plan::RETAIN {
+        return format!("\nThe new volume {name} is kept until you remove it.");
+    }
+
+    let patch = serde_json::json!({ "spec": { "persistentVolumeReclaimPolicy": reclaim_policy } });
+    format!("\nThe new volume is kept. Once the claim works again, delete it:\n  kubectl patch pv {name} -p '{patch}'")
 }
 
 struct Executor {
@@ -281,8 +290,9 @@ impl Executor {
                 let fate = if is_kept { "is kept until you remove it" } else { "is being reclaimed" };
                 format!("Moved claim {claim} to {destination}. Its old volume {} {fate}.", source.name)
             }
-            (Outcome::RolledBack, Some(Journal { source, .. })) => {
-                format!("Rolled back: the data of claim {claim} stays in volume {}.", source.name)
+            (Outcome::RolledBack, Some(Journal { source, target, target_held_files, .. })) => {
+                let copy = target.as_ref().filter(|_| !target_held_files).map(kept_copy_notice).unwrap_or_default();
+                format!("Rolled back: the data of claim {claim} stays in volume {}.{copy}", source.name)
             }
             (Outcome::AlreadyThere, _) => format!("Claim {claim} is already there."),
             _ => format!("Claim {claim} has no unfinished move."),

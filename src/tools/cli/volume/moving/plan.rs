@@ -161,6 +161,7 @@ impl<'a> Planner<'a> {
             (Phase::RollingBack, false) => return Err(Refusal::RollingBack.into()),
             (_, true) => {
                 journal.phase = Phase::RollingBack;
+                journal.target = journal.target.take().or_else(|| self.supplied_volume().map(saved));
                 spec["claimRef"] = objects::claim_reference(&journal, &journal.claim, Some(&journal.claim_uid));
             }
             _ if self.request.destination(&journal.destination) != journal.destination => {
@@ -267,14 +268,15 @@ impl<'a> Planner<'a> {
         Ok(self.end(if journal.keeps_source { RETAIN } else { &journal.source.reclaim_policy }))
     }
 
-    /// Waits for nothing, so it works while the target's node is down.
+    /// Waits for nothing, so it works while either node is down. It keeps the copy, which may be all that is left: the source's
+    /// disk may have failed, or the journal may come from a backup that was taken during a move that then finished.
     fn roll_back(&self) -> Result<Write, Stop> {
         let journal = self.journal;
         self.require_no_policy()?;
         require_deleted(Kind::Pod, self.helpers_but(&[]))?;
 
-        if let Ok((saved, target)) = self.recorded_target() {
-            require_reclaim_policy(target, &saved.reclaim_policy)?;
+        if let Ok((_, target)) = self.recorded_target() {
+            require_reclaim_policy(target, RETAIN)?;
         }
         let claims = [journal.source_claim(), journal.target_claim()];
         require_deleted(Kind::Claim, claims.iter().filter_map(|name| self.observed.get(Kind::Claim, name)))?;
@@ -313,6 +315,12 @@ impl<'a> Planner<'a> {
         Ok(Write::patch(Kind::Claim, claim, json!({ "metadata": { "finalizers": others } })))
     }
 
+    /// The volume that the class has bound to the temporary claim.
+    fn supplied_volume(&self) -> Option<&'a Value> {
+        let claim = self.observed.get(Kind::Claim, &self.journal.target_claim())?;
+        self.observed.get(Kind::Volume, claim.text("spec.volumeName")).filter(|volume| is_bound(volume, claim))
+    }
+
     fn recorded_target(&self) -> Result<(&'a SavedVolume, &'a Value), Refusal> {
         let saved = self.journal.target.as_ref();
         let volume = saved.and_then(|saved| self.observed.get(Kind::Volume, &saved.name));
@@ -338,8 +346,7 @@ impl<'a> Planner<'a> {
     fn require_target(&self) -> Result<String, Stop> {
         let name = self.pod_name("target");
         let claim_name = self.journal.target_claim();
-        let claim = self.observed.get(Kind::Claim, &claim_name);
-        let volume = claim.and_then(|claim| self.observed.get(Kind::Volume, claim.text("spec.volumeName")));
+        let volume = self.supplied_volume();
 
         if self.journal.target.is_some() {
             require_reclaim_policy(self.recorded_target()?.1, RETAIN)?;
@@ -360,23 +367,16 @@ impl<'a> Planner<'a> {
         }
 
         // A class without a provisioner supplies existing volumes, and a pass deletes what the source lacks.
-        let Some((volume, _)) = volume.zip(claim).filter(|(volume, claim)| is_bound(volume, claim)) else {
+        let Some(volume) = volume else {
             return wait(format!("claim {claim_name} to be bound"));
         };
         let Some(content) = self.memory.target_content else {
             return Err(Stop::Step(Step::Run(Task::Inspect { target: name })));
         };
 
-        let mut target = saved(volume);
         let target_held_files = content == Content::Files;
-        if target_held_files {
-            RETAIN.clone_into(&mut target.reclaim_policy);
-        }
-        write(record(
-            self.source,
-            &Journal { target: Some(target), target_held_files, ..self.journal.clone() },
-            &json!({}),
-        ))
+        let journal = Journal { target: Some(saved(volume)), target_held_files, ..self.journal.clone() };
+        write(record(self.source, &journal, &json!({})))
     }
 
     fn pod_name(&self, role: &str) -> String {

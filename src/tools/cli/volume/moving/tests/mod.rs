@@ -146,6 +146,7 @@ fn an_interrupted_move_is_rolled_back_until_the_switch() {
     for seed in 0..4 {
         after_every_step(seed, |mut world| {
             let phase = world.observe().journal.map(|journal| journal.phase);
+            let copy = world.observe().journal.and_then(|journal| journal.target);
             world.dead_node = Some("n2");
             let ending = run(&mut world, "second", rollback());
 
@@ -165,6 +166,14 @@ fn an_interrupted_move_is_rolled_back_until_the_switch() {
                 }
             };
             world.dead_node = None;
+            world.settle();
+
+            if let Some(copy) = copy.filter(|_| class == "old") {
+                assert!(world.data.contains_key(&copy.name), "seed {seed}: the copy was deleted");
+            }
+            for volume in world.all(Kind::Volume).iter().filter(|volume| volume.text("spec.claimRef.name") != CLAIM) {
+                world.edit(Kind::Volume, meta::name(volume), "spec.persistentVolumeReclaimPolicy", "Delete");
+            }
             assert_settled(&mut world, class);
         });
     }
