@@ -21,9 +21,9 @@ test('only a current list from a master with a quorum is known', () => {
 });
 
 test('a namespace hides other workloads, but no problem of the cluster', () => {
-  const problems = [problem('cluster', '', 'nodes', ''), problem('workload', '', 'pods', 'shop'), problem('workload', '', 'pods', 'other')];
+  const problems = [problem('cluster', '', 'nodes', ''), problem('workload', '', 'persistentvolumes', ''), problem('workload', '', 'pods', 'shop'), problem('workload', '', 'pods', 'other')];
 
-  expect(verdictOf({ list: { ...CLEAR, state: 'problems', problems }, at: 0 }, 0, 'shop')).toMatchObject({ problems: problems.slice(0, 2) });
+  expect(verdictOf({ list: { ...CLEAR, state: 'problems', problems }, at: 0 }, 0, 'shop')).toMatchObject({ problems: problems.slice(0, 3) });
 });
 
 test('a problem links to its object if the API has it', () => {

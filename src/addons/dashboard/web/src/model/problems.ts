@@ -45,7 +45,7 @@ const MAX_SILENCE = 10_000;
 
 /** Only a current list from a master with a quorum is `known`. With a `namespace`, other namespaces' workloads are left out. */
 export function verdictOf({ list, at, failure }: Received, now: number, namespace: string): Verdict {
-  const isShown = ({ scope, object }: Problem): boolean => !namespace || scope === 'cluster' || object.namespace === namespace;
+  const isShown = ({ scope, object }: Problem): boolean => !namespace || scope === 'cluster' || ['', namespace].includes(object.namespace);
   const problems = list?.problems.filter(isShown) ?? [];
   const omitted = list?.omitted ?? 0;
 
