@@ -68,7 +68,7 @@ impl VolumeOptions {
     async fn restore_claim(&self, cluster: &Cluster, source: &str) -> anyhow::Result<ExitCode> {
         let listing: Listing = serde_json::from_value(cluster.read(BACKUPS_PATH).await?)?;
         let copy = self.choose(&listing, cluster.namespace(), path_segment(source)?)?;
-        if let Some(line) = describe_later_copy(&listing, copy).filter(|_| self.from.is_none()) {
+        if let Some(line) = describe_later_copy(&listing.copies, copy).filter(|_| self.from.is_none()) {
             raftsman_client::outln!("{line}");
         }
 
@@ -157,8 +157,13 @@ async fn follow_all(cluster: &Cluster) -> anyhow::Result<ExitCode> {
 
     let listing: Listing = serde_json::from_value(cluster.read(BACKUPS_PATH).await?)?;
     let restored = restores.iter().filter(|restore| restore.status.phase == RestorePhase::Restored);
-    let outdated: Vec<String> =
-        restored.filter_map(|restore| describe_later_copy(&listing, restore.copy.as_ref()?)).collect();
+    let outdated: Vec<String> = restored
+        .filter_map(|restore| {
+            // The restored cluster's own copies were not on offer.
+            let offered = listing.copies.iter().filter(|copy| copy.epoch != restore.status.epoch);
+            describe_later_copy(offered, restore.copy.as_ref()?)
+        })
+        .collect();
     outdated.iter().for_each(|line| raftsman_client::outln!("{line}"));
 
     let is_good = restores.iter().all(|restore| match restore.status.phase {
@@ -168,13 +173,13 @@ async fn follow_all(cluster: &Cluster) -> anyhow::Result<ExitCode> {
     Ok(if is_good && outdated.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Says so if a volume's last copy was passed over for a better, but older one.
-fn describe_later_copy(listing: &Listing, chosen: &VolumeCopy) -> Option<String> {
-    let copies =
-        listing.copies.iter().filter(|copy| copy.volume.uid == chosen.volume.uid && copy.epoch == chosen.epoch);
+/// Says so if a claim's last copy was passed over for a better, but older one. That may be from an earlier epoch, or of a
+/// volume that the claim has left.
+fn describe_later_copy<'a>(copies: impl IntoIterator<Item = &'a VolumeCopy>, chosen: &VolumeCopy) -> Option<String> {
+    let ClaimedVolume { namespace, claim, .. } = &chosen.volume;
+    let copies = copies.into_iter().filter(|copy| copy.volume.namespace == *namespace && copy.volume.claim == *claim);
     let last = copies.max_by_key(|&copy| &copy.run).filter(|last| last.quality < chosen.quality)?;
 
-    let ClaimedVolume { namespace, claim, .. } = &chosen.volume;
     Some(format!(
         "{namespace}/{claim}: the data is that of {}, because the copy in {} is {}",
         chosen.run,
@@ -270,8 +275,10 @@ mod tests {
         let flags = ["", "--from 2", "--from 2 --allow-partial", "--from 3 --allow-partial", "--from 4"];
         assert_eq!(flags.map(chosen), [Some("1"), None, Some("2"), None, None]);
 
-        let own = Listing { runs: Vec::new(), copies: listing.copies[..3].to_vec() };
-        let notice = describe_later_copy(&own, &own.copies[0]).unwrap();
+        let mut earlier = listing.copies[0].clone();
+        earlier.epoch = 7;
+        earlier.volume.uid = "before-a-move".into();
+        let notice = describe_later_copy(&listing.copies, &earlier).unwrap();
         assert_eq!(notice, "shop/db: the data is that of 1, because the copy in 3 is missing");
     }
 }
