@@ -27,6 +27,9 @@ const CONCURRENT_JOBS: usize = 2;
 /// A job may take the interval of backups, and at least this. Otherwise one endless volume would stop all backups.
 const MIN_JOB_TIMEOUT: Duration = Duration::from_secs(12 * 3600);
 
+/// Retention runs before the backup of objects that follows a run. Until then, the newest one names the previous run's copies.
+const MIN_KEPT_RUNS: usize = 2;
+
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Keeps a transaction small.
@@ -208,7 +211,7 @@ impl Leader {
 
         // Every backup of objects that is kept must find its copies.
         let keep = master.config.kept_backups().max(master.config.s3.as_ref().and_then(|s3| s3.keep).unwrap_or(0));
-        let expired = retention::plan(&catalog, keep, &existing, &being_restored);
+        let expired = retention::plan(&catalog, keep.max(MIN_KEPT_RUNS), &existing, &being_restored);
         let mut deletions: Vec<_> = expired.copies.iter().map(|copy| copy.delete()).collect();
         deletions.extend(expired.runs.iter().map(|run| run.delete()));
         for ops in deletions.chunks(MAX_DELETIONS) {
