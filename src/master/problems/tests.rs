@@ -329,6 +329,7 @@ fn each_report_of_the_masters_has_its_reason_and_severity() {
         ("/members/0", "controllersDown", json!(true), "problem ControllersDown/Master//m1"),
         ("/members/1", "lag", json!(201), "notice MasterBehind/Master//m2"),
         ("/members/1", "diskFree", json!(0), "problem DiskFull/Master//m2"),
+        ("/members/1", "diskFree", json!(24 << 20), "problem DiskFull/Master//m2"),
         ("/members/1", "diskFree", json!(1 << 30), "notice DiskNearlyFull/Master//m2"),
         ("/members/1", "certificateDays", json!(29), "notice CertificateExpiring/Master//m2"),
         ("/members/1", "certificateDays", json!(-1), "problem CertificateExpired/Master//m2"),

@@ -114,11 +114,13 @@ fn availability(member: &Value, observer: &Observer<'_>) -> Option<Problem> {
 fn disk(member: &Value, low_disks: &[Value]) -> Option<Problem> {
     let total = member.int("diskTotal").filter(|total| *total > 0)?;
     let free = member.int("diskFree")?;
-    let is_low = low_disks.contains(member.at("name"));
+
+    // The released reserve alone can take a small disk out of `low_disks`.
+    let is_low = low_disks.contains(member.at("name")) || free.saturating_mul(100) / total < DISK_NOTICE_PERCENT;
 
     let found = if free < MIN_FREE_BYTES || is_low && free < RESERVE_BYTES {
         problem("DiskFull", master(member), "the store's disk is full")
-    } else if is_low || free.saturating_mul(100) / total < DISK_NOTICE_PERCENT {
+    } else if is_low {
         problem("DiskNearlyFull", master(member), "the store's disk is nearly full").notice()
     } else {
         return None;
