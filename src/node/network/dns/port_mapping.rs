@@ -5,8 +5,9 @@
 //! Destination NAT would show the other port to the host's firewall, which admits only 53, and its conntrack entries would
 //! keep clients with long-lived sockets on a closed port after an upgrade or a rollback.
 //!
-//! The table is [owned](crate::policy::OwnedTables), so it lasts as long as a resolver of this release does: through a
-//! reload of the firewall and a stop of the agent, but not through a rollback to 0.2.0, which listens on port 53.
+//! The table is [owned](crate::policy::OwnedTables), so it outlasts a reload of the firewall and a stop of the agent.
+//! It must not outlast a rollback to 0.2.0, which listens on port 53. Every holder of the owning socket therefore closes it
+//! for that release: the resolver when it execs, and a pod's supervisor when the agent subscribes.
 
 use crate::dns::resolver::PORT;
 use crate::interface::{IpFamily, Protocol, octets};
