@@ -4,6 +4,7 @@ use super::journal::{Journal, MOVE_LABEL};
 use raftsman_api::volumes::SELECTED_NODE;
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::{At, copy, set};
+use raftsman_backup::volumes::BACKUP_ANNOTATION;
 use serde_json::{Value, json};
 
 /// Annotations with these prefixes describe a claim's binding to its old volume.
@@ -23,6 +24,9 @@ pub(super) fn source_claim(journal: &Journal, original: &Value) -> Value {
     for field in ["spec.accessModes", "spec.resources", "spec.volumeAttributesClassName"] {
         copy(&mut claim, original, field);
     }
+    if let Some(choice) = meta::annotation(original, BACKUP_ANNOTATION) {
+        claim["metadata"]["annotations"] = json!({ BACKUP_ANNOTATION: choice });
+    }
     claim
 }
 
@@ -38,6 +42,9 @@ pub(super) fn target_claim(journal: &Journal, original: &Value) -> Value {
             "resources": { "requests": { "storage": destination.size } },
         },
     });
+    // A backup would call a half-filled volume consistent, and a restore might later choose that copy.
+    claim["metadata"]["annotations"] = json!({ BACKUP_ANNOTATION: "false" });
+
     if destination.class == original.text("spec.storageClassName") {
         copy(&mut claim, original, "spec.volumeAttributesClassName");
     }

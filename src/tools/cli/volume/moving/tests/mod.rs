@@ -6,6 +6,7 @@ use super::state::{Content, Memory, Outcome, Refusal, Request, Step, Task};
 use crate::volume::api::{Kind, Write};
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::At;
+use raftsman_backup::volumes::BACKUP_ANNOTATION;
 use serde_json::{Value, json};
 use world::{APPLICATION, CLAIM, World};
 
@@ -265,6 +266,27 @@ fn the_source_is_kept_on_request_or_by_its_policy() {
         let target = world.get(Kind::Volume, &world.mounts[APPLICATION]).unwrap();
         assert_eq!(target.text("spec.persistentVolumeReclaimPolicy"), policy);
         assert!(world.data.contains_key(&source));
+    }
+}
+
+#[test]
+fn backups_follow_the_claims_choice_and_skip_the_unfinished_copy() {
+    for choice in [None, Some("false"), Some("true")] {
+        let mut world = World::new(0);
+        if let Some(choice) = choice {
+            world.edit(Kind::Claim, CLAIM, "metadata.annotations", json!({ BACKUP_ANNOTATION: choice }));
+        }
+        let mut command = Command::new("first", to_new_class());
+        command.run_until(&mut world, Phase::stops_pods);
+
+        let journal = world.observe().journal.unwrap();
+        let source = world.get(Kind::Claim, &journal.source_claim()).unwrap();
+        let target = world.get(Kind::Claim, &journal.target_claim()).unwrap();
+        assert_eq!(meta::annotation(source, BACKUP_ANNOTATION), choice);
+        assert_eq!(meta::annotation(target, BACKUP_ANNOTATION), Some("false"));
+
+        assert_eq!(command.finish(&mut world), Ok(Outcome::Moved));
+        assert_eq!(meta::annotation(world.get(Kind::Claim, CLAIM).unwrap(), BACKUP_ANNOTATION), choice);
     }
 }
 
