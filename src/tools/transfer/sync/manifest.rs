@@ -97,6 +97,13 @@ pub fn compare(root: &Path, manifest: &mut dyn Read) -> io::Result<Option<Differ
         let is_end = source.is_none();
 
         let difference = difference(source, manifest.receive()?);
+        // The pass skipped such a file too, so the copy would equal what is left.
+        if walk.vanished > 0 {
+            return Ok(Some(Difference {
+                path: PathBuf::new(),
+                what: "holds a file that was listed but could not be opened",
+            }));
+        }
         if is_end || difference.is_some() {
             return Ok(difference);
         }

@@ -90,6 +90,30 @@ fn a_cut_manifest_verifies_nothing() {
 }
 
 #[test]
+fn a_listed_file_that_cannot_be_opened_fails_the_verification() {
+    /// Removes a file at its first read.
+    struct Remover(PathBuf);
+
+    impl io::Read for Remover {
+        fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
+            fs::remove_file(&self.0).map(|()| 0)
+        }
+    }
+
+    let source = directory();
+    let file = source.path().join("file");
+    fs::write(&file, "data").unwrap();
+    let whole = manifest(source.path());
+
+    // The root is listed between the preamble and its record. The manifest ends after that record.
+    let length = u32::from_le_bytes(whole[16..20].try_into().unwrap()) as usize;
+    let records = [&whole[16..20 + length], &[0_u8; 4][..]].concat();
+    let mut without_file = io::Read::chain(&whole[..16], io::Read::chain(Remover(file), &records[..]));
+
+    assert!(compare(source.path(), &mut without_file).unwrap().is_some());
+}
+
+#[test]
 fn a_write_through_mmap_is_copied() {
     let source = directory();
     let target = directory();
