@@ -7,6 +7,7 @@ use anyhow::{Context, ensure};
 use http::Method;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use raftsman_api::node_affinity::matches_node;
+use raftsman_api::taints::tolerates;
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::At;
 use raftsman_client::connect::Cluster;
@@ -84,7 +85,10 @@ fn check_node<'a>(node: &Value, pods: impl Iterator<Item = &'a Value>) -> anyhow
     ensure!(meta::condition_is_true(node, "Ready"), "node {name} is not ready");
     ensure!(!node.flag("spec.unschedulable"), "node {name} is cordoned, so the claim's pods could not start there");
 
-    let labels = decoded::<Node>(node.to_string().as_bytes())?.metadata.labels.unwrap_or_default();
+    let node = decoded::<Node>(node.to_string().as_bytes())?;
+    let labels = node.metadata.labels.unwrap_or_default();
+    let taints = node.spec.and_then(|spec| spec.taints).unwrap_or_default();
+
     for pod in pods {
         let spec = decoded::<Pod>(pod.to_string().as_bytes())?.spec.unwrap_or_default();
         ensure!(
@@ -92,6 +96,36 @@ fn check_node<'a>(node: &Value, pods: impl Iterator<Item = &'a Value>) -> anyhow
             "the nodeSelector or node affinity of pod {} excludes node {name}; change it, or stop the pod first",
             meta::name(pod)
         );
+
+        // The helper pod tolerates every taint, so the move itself would succeed.
+        for taint in taints.iter().filter(|taint| taint.effect != "PreferNoSchedule") {
+            ensure!(
+                spec.tolerations.iter().flatten().any(|toleration| tolerates(toleration, taint)),
+                "pod {} does not tolerate the taint {} of node {name}; change that, or stop the pod first",
+                meta::name(pod),
+                taint.key
+            );
+        }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_whose_taint_excludes_the_pod_is_refused() {
+        let node = json!({
+            "metadata": { "name": "n2" },
+            "spec": { "taints": [{ "key": "gpu", "effect": "NoSchedule" }, { "key": "slow", "effect": "PreferNoSchedule" }] },
+            "status": { "conditions": [{ "type": "Ready", "status": "True" }] },
+        });
+
+        for (key, is_accepted) in [("gpu", true), ("slow", false)] {
+            let spec = json!({ "containers": [], "tolerations": [{ "key": key, "operator": "Exists" }] });
+            let pod = json!({ "metadata": { "name": "db" }, "spec": spec });
+            assert_eq!(check_node(&node, std::iter::once(&pod)).is_ok(), is_accepted, "{key}");
+        }
+    }
 }
