@@ -239,9 +239,10 @@ impl MemberStatus {
         let change = change.map(|change| json!({ "why": change.why, "agoMillis": change.ago_ms }));
         // A master whose Raft has not started knows no members, not even itself.
         let waiting = rows.is_empty().then(|| self.store.health().borrow().reason.clone());
+        let epoch = waiting.is_none().then(|| self.store.view().epoch());
         let members = json!({
             "leader": leader, "term": term, "leaderChange": change, "members": rows, "store": self.quota.usage(),
-            "waiting": waiting,
+            "waiting": waiting, "epoch": epoch,
         });
 
         // The field is empty in the response of a 0.2.0 master.

@@ -18,6 +18,9 @@ pub struct Journal {
     pub id: String,
     /// The command that is carrying the move out. A later one takes over.
     pub runner: String,
+    /// The cluster's epoch when the move began. In any other, the journal may come from a backup: the move may have
+    /// finished since, and either volume may hold the only current data.
+    pub epoch: u64,
     pub namespace: String,
     pub claim: String,
     pub claim_uid: String,

@@ -16,6 +16,7 @@ use super::api::{self, Kind, Write};
 use super::helper::Operation;
 use super::pod::explain_rejection;
 use super::remote::{self, RemoteError, mebibytes};
+use crate::members::MEMBERS_PATH;
 use anyhow::{Context, anyhow, bail, ensure};
 use clap::Args;
 use journal::{MOVE_LABEL, Phase, SavedVolume};
@@ -143,7 +144,29 @@ async fn observe(cluster: &Cluster, request: &Request) -> anyhow::Result<Observe
             observed.objects.insert(kind, Vec::from_iter(api::find(cluster, kind, &name).await?));
         }
     }
+
+    // Read last, so that a restored journal is never paired with the epoch before the restore.
+    observed.epoch = cluster.read(MEMBERS_PATH).await?["epoch"].as_u64();
     Ok(observed)
+}
+
+/// Replaces the usual summary, which would suggest deleting a volume.
+fn restored_summary(journal: &Journal, outcome: Outcome) -> String {
+    let source = &journal.source.name;
+    let target = match &journal.target {
+        Some(target) => format!("volume {}", target.name),
+        None => format!("the volume of claim {}, if it exists,", journal.target_claim()),
+    };
+    let result = if outcome == Outcome::Moved {
+        format!("Moved claim {} to {target}. Its old volume {source} is kept.", journal.claim)
+    } else {
+        format!("Rolled back: claim {} uses volume {source}, and {target} is kept.", journal.claim)
+    };
+
+    format!(
+        "{result}\nThe cluster may have been restored since the move began, so either volume may hold the only current \
+         data. Check both before you delete one."
+    )
 }
 
 fn kept_copy_notice(SavedVolume { name, reclaim_policy }: &SavedVolume) -> String {
@@ -285,6 +308,7 @@ impl Executor {
         let claim = &self.request.claim;
 
         match (outcome, &self.memory.journal) {
+            (_, Some(journal)) if self.memory.may_be_restored => restored_summary(journal, outcome),
             (Outcome::Moved, Some(Journal { destination, source, keeps_source, .. })) => {
                 let is_kept = *keeps_source || source.reclaim_policy == plan::RETAIN;
                 let fate = if is_kept { "is kept until you remove it" } else { "is being reclaimed" };
@@ -308,8 +332,10 @@ impl Executor {
 
         let command = format!("raftsman volume move {} -n {}", journal.claim, journal.namespace);
         let state = if journal.phase.stops_pods() { "The claim's pods cannot start" } else { "The move is unfinished" };
-        let cannot_finish =
-            matches!(refusal, Some(Refusal::ClaimDeleted(_) | Refusal::TargetNotEmpty(_) | Refusal::TargetLost(_)));
+        let cannot_finish = matches!(
+            refusal,
+            Some(Refusal::ClaimDeleted(_) | Refusal::TargetNotEmpty(_) | Refusal::TargetLost(_) | Refusal::Restored)
+        );
 
         match journal.phase {
             Phase::Switching { .. } => format!("\n{state} until you run `{command}`."),

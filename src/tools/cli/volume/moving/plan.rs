@@ -6,6 +6,8 @@
 //!
 //! **Nothing is lost** because both volumes are retained until the claim is bound to the verified copy. Each step is one write,
 //! and a write to the source changes its binding and the journal together.
+//!
+//! **After a restore** the journal may describe a move that has long finished. Nothing is copied then, and both volumes are kept.
 
 use super::conditions::{
     Stop, reclaim_policy, require, require_deleted, require_gone, require_reclaim_policy, wait, write,
@@ -72,6 +74,11 @@ pub(super) fn plan(request: &Request, observed: &Observed, memory: &Memory) -> R
         };
     };
 
+    let may_copy = !request.rolls_back && !matches!(journal.phase, Phase::Switching { .. } | Phase::RollingBack);
+    if may_copy && observed.epoch.ok_or(Refusal::UnknownEpoch)? != journal.epoch {
+        return Err(Refusal::Restored);
+    }
+
     let planner = Planner { request, observed, memory, journal, source };
     let last_write = match &journal.phase {
         _ if journal.runner != memory.runner => planner.take_over(),
@@ -122,6 +129,7 @@ fn begin(request: &Request, observed: &Observed, memory: &Memory) -> Result<Step
     let journal = Journal {
         id: memory.runner.clone(),
         runner: memory.runner.clone(),
+        epoch: observed.epoch.ok_or(Refusal::UnknownEpoch)?,
         namespace: request.namespace.clone(),
         claim: request.claim.clone(),
         claim_uid: meta::uid(claim).to_owned(),
@@ -278,7 +286,13 @@ impl<'a> Planner<'a> {
         if let Ok((_, target)) = self.recorded_target() {
             require_reclaim_policy(target, RETAIN)?;
         }
-        let claims = [journal.source_claim(), journal.target_claim()];
+
+        // After a restore, the class may still bind the temporary claim to the volume that it supplied before. That volume
+        // is not retained, so deleting the claim would delete it.
+        let mut claims = vec![journal.source_claim()];
+        if journal.target.is_some() || !self.observed.may_be_restored() {
+            claims.push(journal.target_claim());
+        }
         require_deleted(Kind::Claim, claims.iter().filter_map(|name| self.observed.get(Kind::Claim, name)))?;
 
         // A claim may have been deleted only because it looked lost. That is no order to delete its data.
@@ -290,6 +304,9 @@ impl<'a> Planner<'a> {
     }
 
     fn end(&self, reclaim_policy: &str) -> Write {
+        // After a restore on new machines, the new volume is empty: backups skip it during the move.
+        let reclaim_policy = if self.observed.may_be_restored() { RETAIN } else { reclaim_policy };
+
         let metadata = json!({ "labels": { MOVE_LABEL: null }, "annotations": { JOURNAL_ANNOTATION: null } });
         let spec = json!({ "persistentVolumeReclaimPolicy": reclaim_policy });
 

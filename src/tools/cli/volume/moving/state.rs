@@ -39,9 +39,16 @@ impl Request {
 pub(super) struct Observed {
     pub journal: Option<Journal>,
     pub objects: BTreeMap<Kind, Vec<Value>>,
+    /// The cluster's epoch. A master of release 0.2.0 reports none.
+    pub epoch: Option<u64>,
 }
 
 impl Observed {
+    /// Whether there is a journal that is not known to be of the current epoch.
+    pub fn may_be_restored(&self) -> bool {
+        self.journal.as_ref().is_some_and(|journal| self.epoch != Some(journal.epoch))
+    }
+
     pub fn all(&self, kind: Kind) -> &[Value] {
         self.objects.get(&kind).map_or(&[], Vec::as_slice)
     }
@@ -60,6 +67,8 @@ pub(super) struct Memory {
     pub attempt: u32,
     /// The last journal that named this command as its runner.
     pub journal: Option<Journal>,
+    /// Whether that journal may have come from a backup.
+    pub may_be_restored: bool,
     /// What the new volume held at first, once it has been inspected.
     pub target_content: Option<Content>,
     /// The tasks that this attempt has completed.
@@ -70,6 +79,7 @@ impl Memory {
     pub fn observe(&mut self, observed: &Observed) {
         if let Some(journal) = observed.journal.as_ref().filter(|journal| journal.runner == self.runner) {
             self.journal = Some(journal.clone());
+            self.may_be_restored = observed.may_be_restored();
         }
     }
 
@@ -149,4 +159,11 @@ pub(super) enum Refusal {
     TargetLost(String),
     #[error("another claim of its name was created, with volume {0}; delete that claim")]
     NameTaken(String),
+    #[error(
+        "the cluster was restored or recovered after the move began, so copying again could overwrite newer data; \
+         --rollback keeps both volumes"
+    )]
+    Restored,
+    #[error("the master does not report the cluster's epoch; wait until all masters are upgraded and ready")]
+    UnknownEpoch,
 }

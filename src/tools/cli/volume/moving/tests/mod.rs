@@ -220,6 +220,42 @@ fn a_copy_that_changes_after_its_verification_is_not_trusted() {
 }
 
 #[test]
+fn a_restored_move_copies_nothing_and_keeps_both_volumes() {
+    after_every_step(0, |mut world| {
+        let Some(journal) = world.observe().journal else { return };
+        world.epoch = Some(7);
+        world.settle();
+        let volumes: Vec<String> = world.data.keys().cloned().collect();
+
+        if matches!(journal.phase, Phase::Switching { .. }) {
+            assert_eq!(run(&mut world, "second", to_new_class()), Ok(Outcome::Moved));
+        } else {
+            // The first command may have outlived the restore.
+            for runner in ["first", "second"] {
+                assert_eq!(run(&mut world, runner, to_new_class()), Err(Refusal::Restored));
+            }
+            assert_eq!(run(&mut world, "third", rollback()), Ok(Outcome::RolledBack));
+        }
+        world.settle();
+
+        let source = world.get(Kind::Volume, &journal.source.name).unwrap();
+        assert_eq!(source.text("spec.persistentVolumeReclaimPolicy"), "Retain");
+        assert!(volumes.iter().all(|name| world.data.contains_key(name)), "a volume was deleted: {journal:?}");
+    });
+}
+
+#[test]
+fn a_move_in_an_unknown_epoch_can_only_be_rolled_back() {
+    let mut world = World::new(0);
+    Command::new("first", to_new_class()).run_until(&mut world, Phase::stops_pods);
+    world.epoch = None;
+
+    assert_eq!(run(&mut world, "second", to_new_class()), Err(Refusal::UnknownEpoch));
+    assert_eq!(run(&mut world, "third", rollback()), Ok(Outcome::RolledBack));
+    assert_eq!(run(&mut world, "fourth", to_new_class()), Err(Refusal::UnknownEpoch));
+}
+
+#[test]
 fn a_target_with_files_is_neither_written_nor_deleted() {
     let mut world = World::new(0);
     world.supplied_data = u64::MAX;

@@ -29,6 +29,7 @@ pub struct World {
     pub supplied_data: u64,
     /// Pods on this node neither start nor terminate.
     pub dead_node: Option<&'static str>,
+    pub epoch: Option<u64>,
     pub random: SplitMix64,
     revision: u64,
 }
@@ -43,6 +44,7 @@ impl World {
             is_pinned: seed % 2 == 1,
             supplied_data: 0,
             dead_node: None,
+            epoch: Some(0),
             random: SplitMix64::new(seed),
             revision: 0,
         };
@@ -62,7 +64,7 @@ impl World {
         let kinds = [Kind::Claim, Kind::Pod, Kind::Volume, Kind::Policy, Kind::PolicyBinding];
         let journal = self.all(Kind::Volume).iter().find_map(Journal::of).map(Result::unwrap);
 
-        Observed { journal, objects: kinds.map(|kind| (kind, self.all(kind))).into() }
+        Observed { journal, objects: kinds.map(|kind| (kind, self.all(kind))).into(), epoch: self.epoch }
     }
 
     pub fn edit(&mut self, kind: Kind, name: &str, path: &str, value: impl Into<Value>) {
