@@ -6,6 +6,7 @@ use super::state::{Content, Memory, Outcome, Refusal, Request, Step, Task};
 use crate::volume::api::{Kind, Write};
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::At;
+use raftsman_backup::volumes::BACKUP_ANNOTATION;
 use serde_json::{Value, json};
 use world::{APPLICATION, CLAIM, World};
 
@@ -219,6 +220,42 @@ fn a_copy_that_changes_after_its_verification_is_not_trusted() {
 }
 
 #[test]
+fn a_restored_move_copies_nothing_and_keeps_both_volumes() {
+    after_every_step(0, |mut world| {
+        let Some(journal) = world.observe().journal else { return };
+        world.epoch = Some(7);
+        world.settle();
+        let volumes: Vec<String> = world.data.keys().cloned().collect();
+
+        if matches!(journal.phase, Phase::Switching { .. }) {
+            assert_eq!(run(&mut world, "second", to_new_class()), Ok(Outcome::Moved));
+        } else {
+            // The first command may have outlived the restore.
+            for runner in ["first", "second"] {
+                assert_eq!(run(&mut world, runner, to_new_class()), Err(Refusal::Restored));
+            }
+            assert_eq!(run(&mut world, "third", rollback()), Ok(Outcome::RolledBack));
+        }
+        world.settle();
+
+        let source = world.get(Kind::Volume, &journal.source.name).unwrap();
+        assert_eq!(source.text("spec.persistentVolumeReclaimPolicy"), "Retain");
+        assert!(volumes.iter().all(|name| world.data.contains_key(name)), "a volume was deleted: {journal:?}");
+    });
+}
+
+#[test]
+fn a_move_in_an_unknown_epoch_can_only_be_rolled_back() {
+    let mut world = World::new(0);
+    Command::new("first", to_new_class()).run_until(&mut world, Phase::stops_pods);
+    world.epoch = None;
+
+    assert_eq!(run(&mut world, "second", to_new_class()), Err(Refusal::UnknownEpoch));
+    assert_eq!(run(&mut world, "third", rollback()), Ok(Outcome::RolledBack));
+    assert_eq!(run(&mut world, "fourth", to_new_class()), Err(Refusal::UnknownEpoch));
+}
+
+#[test]
 fn a_target_with_files_is_neither_written_nor_deleted() {
     let mut world = World::new(0);
     world.supplied_data = u64::MAX;
@@ -265,6 +302,27 @@ fn the_source_is_kept_on_request_or_by_its_policy() {
         let target = world.get(Kind::Volume, &world.mounts[APPLICATION]).unwrap();
         assert_eq!(target.text("spec.persistentVolumeReclaimPolicy"), policy);
         assert!(world.data.contains_key(&source));
+    }
+}
+
+#[test]
+fn backups_follow_the_claims_choice_and_skip_the_unfinished_copy() {
+    for choice in [None, Some("false"), Some("true")] {
+        let mut world = World::new(0);
+        if let Some(choice) = choice {
+            world.edit(Kind::Claim, CLAIM, "metadata.annotations", json!({ BACKUP_ANNOTATION: choice }));
+        }
+        let mut command = Command::new("first", to_new_class());
+        command.run_until(&mut world, Phase::stops_pods);
+
+        let journal = world.observe().journal.unwrap();
+        let source = world.get(Kind::Claim, &journal.source_claim()).unwrap();
+        let target = world.get(Kind::Claim, &journal.target_claim()).unwrap();
+        assert_eq!(meta::annotation(source, BACKUP_ANNOTATION), choice);
+        assert_eq!(meta::annotation(target, BACKUP_ANNOTATION), Some("false"));
+
+        assert_eq!(command.finish(&mut world), Ok(Outcome::Moved));
+        assert_eq!(meta::annotation(world.get(Kind::Claim, CLAIM).unwrap(), BACKUP_ANNOTATION), choice);
     }
 }
 
