@@ -7,8 +7,9 @@ use crate::steps::postgres_client::Connection;
 use crate::steps::s3_backup::BackupSection;
 use crate::steps::seaweedfs::SeaweedFs;
 use anyhow::{Context, Result, ensure};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::net::SocketAddr;
+use std::path::Path;
 use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::{Duration, Instant};
@@ -88,17 +89,8 @@ pub fn survives_the_loss_of_all_hosts(c: &Cluster, measurements: &mut Measuremen
     std::fs::write(&passphrase, "correct horse battery staple\n")?;
     std::fs::write(&credentials, raftsman_s3_mock::credentials())?;
 
-    let s3 = json!({
-        "bucket": raftsman_s3_mock::BUCKET, "endpoint": store.endpoint(), "caFile": store.ca_file(),
-        "credentialsFile": credentials,
-    });
-    let section = BackupSection::add(
-        c,
-        &json!({ "volumes": true, "freezeTimeout": "1m", "passphraseFile": passphrase, "s3": s3 }),
-    )?;
-    c.masters().iter().try_for_each(|master| c.host("kill", master))?;
-    c.masters().iter().try_for_each(|master| c.host("start", master))?;
-    c.wait_for_masters(&c.masters())?;
+    let settings = json!({ "volumes": true, "freezeTimeout": "1m", "passphraseFile": passphrase });
+    let section = configure(c, settings, &store, &credentials)?;
 
     c.apply(MANIFEST)?;
     query(c, "CREATE TABLE IF NOT EXISTS numbers (n bigint PRIMARY KEY)")?;
@@ -133,6 +125,10 @@ pub fn survives_the_loss_of_all_hosts(c: &Cluster, measurements: &mut Measuremen
         file.display()
     ))?
     .ok()?;
+
+    // The new hosts may have other addresses.
+    store.move_to(c)?;
+    let _section = configure(c, json!({ "enabled": false, "passphraseFile": passphrase }), &store, &credentials)?;
     interrupt_restore(c, &mut store)?;
     c.raftsman("restore --volumes")?.ok()?;
 
@@ -144,6 +140,20 @@ pub fn survives_the_loss_of_all_hosts(c: &Cluster, measurements: &mut Measuremen
     ensure!(checksum()? == ballast, "the large file differs");
 
     c.k("delete statefulset/ledger service/ledger pvc/data-ledger-0 --timeout=90s").map(drop)
+}
+
+/// Restarts the masters with these settings of `backup`, and the store's.
+fn configure(c: &Cluster, mut settings: Value, store: &SeaweedFs, credentials: &Path) -> Result<BackupSection> {
+    settings["s3"] = json!({
+        "bucket": raftsman_s3_mock::BUCKET, "endpoint": store.endpoint(), "caFile": store.ca_file(),
+        "credentialsFile": credentials,
+    });
+    let section = BackupSection::add(c, &settings)?;
+
+    c.masters().iter().try_for_each(|master| c.host("kill", master))?;
+    c.masters().iter().try_for_each(|master| c.host("start", master))?;
+    c.wait_for_masters(&c.masters())?;
+    Ok(section)
 }
 
 fn interrupt_backups(c: &Cluster, writer: &Writer, store: &mut SeaweedFs) -> Result<()> {

@@ -32,10 +32,7 @@ impl SeaweedFs {
         let weed = std::env::var_os(WEED_ENV).with_context(|| format!("set {WEED_ENV} to the path of `weed`"))?;
         let dir = tempfile::tempdir()?;
         let address = c.address(HOST)?;
-
-        let issued = rcgen::generate_simple_self_signed([address.clone()])?;
-        std::fs::write(dir.path().join("tls.crt"), issued.cert.pem())?;
-        std::fs::write(dir.path().join("tls.key"), issued.signing_key.serialize_pem())?;
+        write_certificate(dir.path(), &address)?;
 
         let credentials = [json!({ "accessKey": ACCESS_KEY, "secretKey": SECRET_KEY })];
         let identity = json!({ "name": "raftsman", "credentials": credentials, "actions": ["Read", "Write", "List"] });
@@ -62,7 +59,13 @@ impl SeaweedFs {
         let _ = self.server.wait();
     }
 
-    /// Starts a killed server on its data. The cluster may have been created anew, with the same addresses.
+    /// Gives a killed server the address of its host in a cluster that was created anew.
+    pub fn move_to(&mut self, c: &Cluster) -> Result<()> {
+        self.address = c.address(HOST)?;
+        write_certificate(self.dir.path(), &self.address)
+    }
+
+    /// Starts a killed server on its data.
     pub fn resume(&mut self, c: &Cluster) -> Result<()> {
         self.server = spawn(c, &self.weed, self.dir.path(), &self.address)?;
         self.wait_until_listening(c)
@@ -87,6 +90,12 @@ impl Drop for SeaweedFs {
     fn drop(&mut self) {
         self.kill();
     }
+}
+
+fn write_certificate(dir: &Path, address: &str) -> Result<()> {
+    let issued = rcgen::generate_simple_self_signed([address.to_owned()])?;
+    std::fs::write(dir.join("tls.crt"), issued.cert.pem())?;
+    Ok(std::fs::write(dir.join("tls.key"), issued.signing_key.serialize_pem())?)
 }
 
 fn spawn(c: &Cluster, weed: &OsStr, dir: &Path, address: &str) -> Result<Child> {

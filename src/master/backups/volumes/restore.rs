@@ -1,6 +1,6 @@
 //! Restores the volumes that need it. The progress of each is in its annotation, where a new leader finds it.
 
-use super::catalog::Catalog;
+use super::catalog::{Catalog, Repository};
 use super::coverage::{self, PendingRestore};
 use super::error::VolumeError;
 use super::job::node_error;
@@ -151,18 +151,17 @@ impl Leader {
     }
 
     /// Looks below the configured root first, to which the backups may have been moved.
-    async fn find_snapshot(
-        &self,
-        record: &super::catalog::Repository,
-        snapshot: &Snapshot,
-    ) -> Result<OpenRepository, VolumeError> {
+    async fn find_snapshot(&self, record: &Repository, snapshot: &Snapshot) -> Result<OpenRepository, VolumeError> {
         let configured = match self.master.root() {
-            Some(root) if root != record.root => self.open_repository(&root, record).await.ok().flatten(),
-            _ => None,
+            Some(root) if root != record.root => self.open_repository(&root, record).await,
+            _ => Ok(None),
         };
         let repository = match configured {
-            Some(repository) => Some(repository),
-            None => self.open_repository(&record.root, record).await?,
+            Ok(Some(repository)) => Some(repository),
+            configured => match self.open_repository(&record.root, record).await {
+                Ok(Some(repository)) => Some(repository),
+                recorded => configured.and(recorded)?,
+            },
         };
 
         let repository = repository.ok_or_else(|| VolumeError::NoRepository(snapshot.location.clone()))?;
