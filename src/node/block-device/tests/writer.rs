@@ -24,7 +24,7 @@ pub struct CheckedWriter {
 }
 
 impl CheckedWriter {
-    /// Seeds take turns: the page cache, direct I/O, and direct I/O from a buffer that FUSE cuts inside a block.
+    /// Seeds take turns: the page cache, direct I/O, and direct I/O from a buffer that is not aligned to a page.
     pub fn create(path: &Path, seed: u64) -> Self {
         let (flags, misalignment) = [(0, 0), (O_DIRECT, 0), (O_DIRECT, 512)][seed as usize % 3];
         let file = File::options().read(true).write(true).create_new(true).custom_flags(flags).open(path).unwrap();
