@@ -28,7 +28,7 @@ struct Dependency {
 /// The crates of the page's table, lowest first, as `LAYER/CRATE`.
 fn documented_crates() -> Vec<String> {
     let page = std::fs::read_to_string(Path::new(ROOT).join("docs/architecture.md")).unwrap();
-    let link = Regex::new(r"\(\.\./src/(\w+/\w+)/lib\.rs\)").unwrap();
+    let link = Regex::new(r"\(\.\./src/(\w+/[\w-]+)/lib\.rs\)").unwrap();
     let rows = page.lines().filter(|line| line.starts_with('|'));
 
     rows.flat_map(|row| link.captures_iter(row)).map(|captures| captures[1].to_owned()).collect()

@@ -22,7 +22,10 @@ const NOT_IN_SCHEMA: &[&str] = &[
     "status.details",
     "warnings",
     // Table, and the object of a watch event.
+    "cells",
+    "columnDefinitions",
     "rows",
+    "object.metadata.namespace",
     "object.status.message",
     "object.status.reason",
     // Kubeconfig files.
@@ -39,6 +42,7 @@ const NOT_IN_SCHEMA: &[&str] = &[
     // Gateway API.
     "controllerName",
     "spec.parametersRef",
+    "spec.targetRefs",
     "status.ancestors",
     "status.parents",
     // PlacementPolicy.
@@ -51,6 +55,27 @@ const NOT_IN_SCHEMA: &[&str] = &[
     "weights",
     // The response of `/raftsman/v1/status`.
     "clusterLevel",
+    // The response of `/raftsman/v1/members`, and a gateway's report.
+    "authorityDays",
+    "backups",
+    "certificateDays",
+    "conflicts",
+    "controllersDown",
+    "destination",
+    "diskFree",
+    "diskTotal",
+    "full",
+    "lag",
+    "lastSeenMillis",
+    "leader",
+    "members",
+    "outOfDisk",
+    "overdue",
+    "quotaBytes",
+    "store",
+    "store.lowDisks",
+    "usedBytes",
+    "voter",
     // Pod CIDR reservations.
     "node",
     "range",

@@ -113,11 +113,19 @@ async fn a_response_that_breaks_off_is_resumed_without_duplicates() {
         if line.contains("/logs?") && !has_failed.swap(true, Ordering::SeqCst) {
             response(&["one"], &[])
         } else {
-            response(&["one", "two"], &[json!({"type": "warning", "host": "n2", "message": "down"}), end()])
+            response(&["one", "two"], &[json!({"type": "warning", "host": "n1", "message": "down"}), end()])
         }
     };
     let expected = ("one\ntwo\n".to_owned(), Outcome::Searched { has_lines: true, code: ExitCode::FAILURE });
     assert_eq!(output("web", respond).await, expected);
+}
+
+#[tokio::test]
+async fn another_host_that_is_down_fails_a_search_but_not_the_log_of_a_pod() {
+    let respond = |_: &str| response(&["one"], &[json!({"type": "warning", "host": "m1", "message": "down"}), end()]);
+
+    assert_eq!(output("web", respond).await.1, Outcome::Searched { has_lines: true, code: ExitCode::SUCCESS });
+    assert_eq!(output("-A", respond).await.1, Outcome::Searched { has_lines: true, code: ExitCode::FAILURE });
 }
 
 #[tokio::test]
