@@ -233,7 +233,8 @@ impl Cluster {
                 // The process may be dead; it is restarted below.
                 Command::new("kill").args(["-CONT", pid.trim()]).stderr(Stdio::null()).status()?;
             }
-            self.host("heal", host)?;
+            // A killed host has no link to heal. `up` gives it one, and fails if any host is still cut off.
+            let _ = self.host("heal", host);
         }
 
         self.raftsman(&format!("up --name {} --no-sample", self.name))?.ok()?;

@@ -47,8 +47,8 @@ pub fn user_session(c: &Cluster, measurements: &mut Measurements) -> Result<()> 
     browser.wait_for_text(".masters .leads", &c.leader()?)?;
     browser.wait_for_text("main", "n3")?;
     measurements.add("dashboard sign-in to first page", start.elapsed());
-    browser.wait_for_text(".problems", "Pod broken in default")?;
-    browser.wait_for_text(".problems", "exit code 3")?;
+    browser.wait_for_text(".problems", "Pod default/broken")?;
+    browser.wait_for_text(".problems", "exited with code 3")?;
 
     ensure!(!browser.text("nav")?.contains("Federation"), "the menu offers a federation that does not exist");
 

@@ -73,7 +73,7 @@ fn lost_quorum(c: &Cluster, browser: &Browser) -> Result<()> {
 
 fn dead_node(c: &Cluster, browser: &Browser) -> Result<()> {
     let node = c.field("pod watched", ".spec.nodeName")?;
-    let problem = format!("Node {node} is unreachable");
+    let problem = format!("Node {node}: unreachable");
 
     c.host("kill", &node)?;
     expect_problem(browser, &problem)?;
