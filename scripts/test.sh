@@ -25,6 +25,7 @@
 #   deploy [STEP...]     changes to a running cluster over SSH, and its removal
 #   differential [PART]  the same input to raftsman and to Kubernetes or nginx: api (the default), controllers, pods or gateway
 #   operator [MINUTES]   what people do to hosts, simulated and real, for an hour by default
+#   blocks [SEEDS]       the simulation of the replicated block device, with 100,000 seeds by default
 #   endurance [MINUTES]  faults and leak checks, for two hours by default
 #   vm                   the packages on a virtual machine with systemd
 #   arm64                the arm64 binary on an emulated machine
@@ -50,6 +51,7 @@ lane=${1:-}
 case $lane in
 -h | --help) sed -n '2,/^set /s/^# \{0,1\}//p' scripts/test.sh; exit ;;
 quick) exec scripts/quick.sh "$@" ;;
+blocks) exec scripts/test/blocks.sh "$@" ;;
 endurance) exec scripts/chaos.sh --endurance "${1:-120}" "${@:2}" ;;
 vm | arm64) exec "chaos-tests/$lane/run.sh" "$@" ;;
 container) exec scripts/container_test.sh "$@" ;;

@@ -7,7 +7,7 @@ use crate::member::RaftThread;
 use crate::peers::Transport;
 use crate::peers::grpc::PeerClients;
 use crate::raft::config::Timing;
-use crate::rt::Runner;
+use crate::rt::{Runner, TaskThread};
 use raftsman_state::store::StoreError;
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ impl Environment {
             PeerClients::new(&config.cluster_id, config.member, config.tls.clone(), timing, thread.handle().clone())?;
 
         Ok(Self {
-            runner: Runner::Threads(thread),
+            runner: Runner::Threads(Box::new(thread)),
             transport: Arc::new(clients),
             tree: Arc::new(tree),
             engines: Arc::new(Rocks::new(&config.data_dir)),

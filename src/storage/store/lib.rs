@@ -1,6 +1,6 @@
 //! The replicated store: [`raftsman_state::State`] under Raft, on RocksDB.
 //!
-//! This crate holds the openraft types, the on-disk log and state, the peer transport, snapshots, linearizable reads
+//! This crate holds the openraft types, the on-disk state, the peer transport, snapshots, linearizable reads
 //! and forwarding to the leader. It knows nothing of Kubernetes kinds, HTTP or controllers, and leaves the meaning of
 //! transactions to `state`.
 //!
@@ -18,9 +18,7 @@
 //! 4. Exit the process when [`RaftStore::ended`] reports an error. [`RaftStore::shutdown`] transfers leadership and
 //!    flushes.
 
-mod alarm;
 mod backup;
-mod codec;
 mod config;
 #[cfg_attr(
     not(any(test, feature = "sim")),
@@ -40,15 +38,12 @@ mod metrics;
 mod peers;
 mod peers_file;
 mod raft;
-#[cfg_attr(
-    not(any(test, feature = "sim")),
-    allow(dead_code, unused_imports, reason = "the simulation uses more of it than a running master")
-)]
-mod rt;
 #[cfg(any(test, feature = "sim"))]
 pub mod sim;
 mod store;
 mod transfer_hook;
+
+use raftsman_raft::{alarm, codec, rt};
 
 pub use backup::{LostVoter, Recovery, RecoveryPlan, RestoreSummary, restore};
 pub use config::{HistoryLimits, MemberAddress, Profile, StoreConfig};

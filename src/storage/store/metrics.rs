@@ -2,9 +2,11 @@
 //!
 //! Names follow <https://prometheus.io/docs/practices/naming/>: seconds and bytes as units, `_total` for counters.
 
+use raftsman_raft::log::LogObserver;
 use raftsman_util::metrics::{Counter, Histogram, Registry};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 /// Upper bucket bounds in seconds, from an fsync on a fast disk to a lost quorum.
 const BUCKETS: [f64; 15] =
@@ -116,6 +118,21 @@ impl Metrics {
         // The encoder writes bounds below 0.0001 with an exponent, which would change this label value and so start a
         // new series in Prometheus.
         self.registry.encode().replace(r#"{le="5e-05"}"#, r#"{le="0.00005"}"#)
+    }
+}
+
+impl LogObserver for Metrics {
+    fn queued(&self, bytes: usize) {
+        self.logged_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    fn written(&self, entries: u64, duration: Duration) {
+        self.fsync.observe_duration(duration);
+        self.appended.inc_by(entries);
+    }
+
+    fn committed(&self, duration: Duration) {
+        self.commit.observe_duration(duration);
     }
 }
 

@@ -4,6 +4,7 @@
 
 mod kit;
 mod lifecycle;
+mod replicated;
 mod restarts;
 mod teardown;
 mod writer;

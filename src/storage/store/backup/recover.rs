@@ -19,7 +19,6 @@ use crate::raft::types::{LogId, Member, Membership, term_of};
 use crate::raft::{Published, StateMachine};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use openraft::RaftLogReader;
 use openraft::storage::RaftLogStorage;
 use raftsman_state::store::StoreError;
 use std::collections::BTreeMap;
@@ -155,14 +154,14 @@ impl Recovery {
         let published = Arc::new(Published::new(&loaded));
         let mut next = loaded.progress.applied.map_or(0, |id| id.index() + 1);
         let mut last = loaded.progress.applied;
-        let mut machine = StateMachine::new(loaded, published, offline.disk.clone(), offline.log.metrics());
+        let mut machine = StateMachine::new(loaded, published, offline.disk.clone(), std::sync::Arc::default());
 
         let mut entries = Vec::new();
-        let mut reader = offline.log.get_log_reader().await;
+        let reader = offline.log.reader();
         let end = offline.log.last_index().map_or(0, |index| index + 1);
 
         while next < end {
-            let read = reader.limited_get_log_entries(next, end).await.map_err(StoreError::storage)?;
+            let read = reader.read_batch(next, end).await.map_err(StoreError::storage)?;
             if read.is_empty() {
                 return Err(RecoveryError::MissingEntry { index: next }.into());
             }

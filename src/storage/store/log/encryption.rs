@@ -4,6 +4,7 @@ use crate::encryption::Encryptor;
 use crate::raft::types::{Command, Entry};
 use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
+use raftsman_raft::log::EntryCipher;
 use std::io;
 
 /// Prefix of an encrypted command. No transaction starts with it: it encodes an out-of-range integer.
@@ -15,26 +16,26 @@ fn context(index: u64) -> [u8; 11] {
     context
 }
 
-/// Returns the encrypted entry, or `None` if the entry is stored as it is.
-pub(super) fn encrypt(encryptor: &Encryptor, entry: &Entry) -> io::Result<Option<Entry>> {
-    let EntryPayload::Normal(Command(command)) = &entry.payload else { return Ok(None) };
+impl EntryCipher for Encryptor {
+    fn encrypt_entry(&self, entry: &Entry) -> io::Result<Option<Entry>> {
+        let EntryPayload::Normal(Command(command)) = &entry.payload else { return Ok(None) };
 
-    if !encryptor.may_need_encryption(command) {
-        return Ok(None);
+        if !self.may_need_encryption(command) {
+            return Ok(None);
+        }
+
+        let mut bytes = ENCRYPTED_PREFIX.to_vec();
+        self.encrypt(&context(entry.index()), command, &mut bytes)?;
+        Ok(Some(Entry::new_normal(entry.log_id(), Command(bytes.into()))))
     }
 
-    let mut bytes = ENCRYPTED_PREFIX.to_vec();
-    encryptor.encrypt(&context(entry.index()), command, &mut bytes)?;
-    Ok(Some(Entry::new_normal(entry.log_id(), Command(bytes.into()))))
-}
-
-/// Decrypts an entry read from disk, if it is encrypted.
-pub(super) fn decrypt(encryptor: &Encryptor, mut entry: Entry) -> io::Result<Entry> {
-    let index = entry.index();
-    if let EntryPayload::Normal(Command(command)) = &mut entry.payload
-        && let Some(ciphertext) = command.strip_prefix(&ENCRYPTED_PREFIX)
-    {
-        *command = encryptor.decrypt(&context(index), ciphertext)?.into();
+    fn decrypt_entry(&self, mut entry: Entry) -> io::Result<Entry> {
+        let index = entry.index();
+        if let EntryPayload::Normal(Command(command)) = &mut entry.payload
+            && let Some(ciphertext) = command.strip_prefix(&ENCRYPTED_PREFIX)
+        {
+            *command = self.decrypt(&context(index), ciphertext)?.into();
+        }
+        Ok(entry)
     }
-    Ok(entry)
 }

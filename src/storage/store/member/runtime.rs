@@ -52,21 +52,22 @@ impl RaftThread {
 
         Ok(Self { handle, stop: Mutex::new(Some((stop, thread))) })
     }
+}
 
-    pub(crate) fn handle(&self) -> &Handle {
+impl crate::rt::TaskThread for RaftThread {
+    fn handle(&self) -> &Handle {
         &self.handle
     }
 
-    /// Returns a function that cancels all tasks and blocks until the thread has exited.
-    pub(crate) fn stop(&self) -> impl FnOnce() + Send + 'static {
+    fn stop(&self) -> Box<dyn FnOnce() + Send> {
         let taken = self.stop.lock().take();
-        move || {
+        Box::new(move || {
             let Some((stop, thread)) = taken else { return };
             let _ = stop.send(());
             if thread.join().is_err() {
                 tracing::error!("the Raft thread panicked");
             }
-        }
+        })
     }
 }
 

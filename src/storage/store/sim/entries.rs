@@ -3,7 +3,6 @@
 use crate::codec::encode;
 use crate::raft::types::term_of;
 use crate::store::RaftStore;
-use openraft::RaftLogReader;
 use openraft::entry::RaftEntry;
 use openraft::storage::RaftLogStorage;
 use raftsman_state::store::{Store, StoreError};
@@ -29,7 +28,7 @@ pub(crate) async fn committed(store: &RaftStore, from: u64) -> Result<Vec<EntryD
         return Ok(Vec::new());
     }
 
-    let entries = log.get_log_reader().await.try_get_log_entries(first..end).await.map_err(StoreError::storage)?;
+    let entries = log.reader().read(first, end, usize::MAX).await.map_err(StoreError::storage)?;
     // An installed snapshot is applied before the log is purged. Until then the log ends below the applied index, and may
     // hold entries that were never committed.
     if entries.last().is_none_or(|last| last.index() + 1 < end) {

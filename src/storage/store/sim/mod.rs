@@ -7,25 +7,17 @@
 //! part of a real master.
 
 pub mod bootstrap;
-mod content;
-mod disk;
 mod engine;
 mod entries;
-mod file;
 mod link;
 mod network;
 mod peer;
-mod rng;
-mod task;
 mod trace;
-mod tree;
 mod world;
 
-pub use disk::{Crash, DiskFaults, Loss};
 pub use entries::EntryDigest;
 pub use link::NetworkFaults;
-pub use rng::SimRng;
-pub use task::{Task, elapsed, run, sleep, spawn, timeout};
+pub use raftsman_raft::sim::{Crash, DiskFaults, Loss, SimRng, Task, elapsed, run, sleep, spawn, timeout};
 pub use world::{Client, ClockSkew, World};
 
 pub use crate::rt::Stuck;

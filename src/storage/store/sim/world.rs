@@ -5,13 +5,12 @@ use crate::config::{MemberAddress, StoreConfig};
 use crate::encryption::EncryptionStatus;
 use crate::environment::Environment;
 use crate::rt::{Context, Runner, current_executor, spawn_in};
-use crate::sim::disk::SimDisk;
 use crate::sim::engine::SimEngineFactory;
 use crate::sim::network::{Listener, SimNetwork, SimTransport};
-use crate::sim::tree::{DiskAccess, SimTree};
 use crate::sim::{Crash, DiskFaults, Loss, NetworkFaults, SimRng, entries};
 use crate::store::RaftStore;
 use parking_lot::Mutex;
+use raftsman_raft::sim::{DiskAccess, SimDisk, SimTree};
 use raftsman_state::store::{
     ChangeError, ChangeOutcome, Health, Leadership, MemberChange, Store, StoreError, StoreStatus,
 };

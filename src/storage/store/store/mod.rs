@@ -98,12 +98,11 @@ impl RaftStore {
         transport.set_lineage(lineage);
 
         let alarm = Alarm::new();
-        let OpenedStorage { directory, log, log_thread, disk, loaded, disk_thread } =
+        let OpenedStorage { directory, log, log_thread, disk, loaded, disk_thread, metrics } =
             OpenedStorage::open(&config, tree.clone(), engines, runner.clone(), segment_bytes, alarm.clone()).await?;
 
         let encryptor = directory.encryptor().clone();
         let published = Arc::new(Published::new(&loaded));
-        let metrics = log.metrics();
         let lease = Arc::new(Lease::new(Timing::from_profile(config.profile), config.lease_reads));
         let forwarded = Admission::new(config.max_proposals, config.max_proposal_bytes);
         let peer_handler = PeerHandler::new(

@@ -5,8 +5,9 @@ use crate::config::StoreConfig;
 use crate::disk::{self, DataDir, Disk, EngineFactory, OpenState, StartedDisk};
 use crate::encryption::Encryptor;
 use crate::files::{REPAIR_HINT, Tree};
-use crate::log::{LogOptions, LogStorage, OpenLog};
+use crate::log::{self, LogStorage, OpenLog};
 use crate::log_reserve::FilesWithReserve;
+use crate::metrics::Metrics;
 use crate::rt::{self, Runner, Worker};
 use raftsman_state::level;
 use raftsman_state::store::StoreError;
@@ -19,6 +20,7 @@ pub(crate) struct OpenedStorage {
     pub(crate) disk: Disk,
     pub(crate) loaded: disk::Loaded,
     pub(crate) disk_thread: Worker,
+    pub(crate) metrics: Arc<Metrics>,
 }
 
 impl OpenedStorage {
@@ -52,7 +54,8 @@ impl OpenedStorage {
 
         let files = tree.directory("log").map_err(StoreError::storage)?;
         let files = Arc::new(FilesWithReserve::new(files, &config.data_dir));
-        let options = LogOptions::new(runner.clone(), segment_bytes, encryptor.clone());
+        let metrics = Arc::<Metrics>::default();
+        let options = log::options(runner.clone(), segment_bytes, encryptor.clone(), metrics.clone());
         let open_log = || OpenLog::open(files, &config.cluster_id, config.member, options);
 
         let has_state = tree.exists("state").map_err(StoreError::storage)?;
@@ -84,7 +87,7 @@ impl OpenedStorage {
             return Err(error);
         }
 
-        Ok(Self { directory, log, log_thread, disk, loaded, disk_thread })
+        Ok(Self { directory, log, log_thread, disk, loaded, disk_thread, metrics })
     }
 }
 

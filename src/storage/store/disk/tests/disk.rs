@@ -53,7 +53,7 @@ impl Fixture {
 
     pub(crate) fn on(tree: Arc<dyn Tree>, engines: Arc<dyn EngineFactory>) -> Self {
         let directory = Arc::new(DataDir::open(tree, engines).unwrap());
-        let runner = Runner::Threads(RaftThread::start(|_, _| ()).unwrap());
+        let runner = Runner::Threads(Box::new(RaftThread::start(|_, _| ()).unwrap()));
         let opened = OpenState::open(&directory).unwrap();
         let StartedDisk { disk, loaded: Loaded { state, progress }, thread } =
             start(directory.clone(), opened, &runner, &Alarm::new()).unwrap();

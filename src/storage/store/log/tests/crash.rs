@@ -4,13 +4,13 @@
 
 use crate::encryption::Encryptor;
 use crate::files::faulty::{Fault, FaultyFiles, Loss};
-use crate::files::{File, Files, Lock};
-use crate::log::appender::Appender;
+use crate::files::{File, Files, Lock, REPAIR_HINT};
 use crate::log::{LogOptions, OpenLog};
 use crate::raft::types::{Command, Entry, LogId, Vote};
 use openraft::EntryPayload::Normal;
 use openraft::entry::RaftEntry;
 use openraft::vote::RaftLeaderId;
+use raftsman_raft::log::Appender;
 use raftsman_util::splitmix::SplitMix64;
 use std::io;
 use std::sync::Arc;
@@ -135,7 +135,15 @@ pub(crate) fn workload(seed: u64, from: &Model, batches: usize) -> Vec<Vec<Step>
 
 pub(crate) fn options() -> LogOptions {
     let encryptor = Encryptor::for_test(&["secrets"]);
-    LogOptions { segment_bytes: 48 << 10, group_bytes: 5000, background: Arc::new(|job| job()), encryptor }
+    LogOptions {
+        segment_bytes: 48 << 10,
+        group_bytes: 5000,
+        background: Arc::new(|job| job()),
+        cipher: Some(encryptor),
+        observer: Arc::new(()),
+        buffer_bytes: 8 << 20,
+        repair_hint: REPAIR_HINT,
+    }
 }
 
 fn open(files: &FaultyFiles) -> io::Result<OpenLog> {

@@ -1,16 +1,15 @@
 //! Tests of the log through openraft's storage traits, against a model.
 
 use crate::alarm::Alarm;
-use crate::encryption::Encryptor;
 use crate::files::RealFiles;
 use crate::join_on_drop::JoinOnDrop;
 use crate::log::{LogOptions, LogStorage, OpenLog};
 use crate::member::RaftThread;
 use crate::raft::types::{Command, Entry, LogId, TypeConfig, Vote};
 use crate::rt::Runner;
+use openraft::RaftTypeConfig;
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, RaftLogStorage};
-use openraft::{RaftLogReader, RaftTypeConfig};
 use proptest::prelude::*;
 use std::path::Path;
 use std::sync::Arc;
@@ -30,7 +29,8 @@ fn open(path: &Path, cluster: &str, member: u64) -> std::io::Result<OpenLog> {
         segment_bytes: 64 << 10,
         group_bytes: 2000,
         background: Arc::new(|job| drop(std::thread::spawn(job))),
-        encryptor: Encryptor::disabled(),
+        cipher: None,
+        ..super::crash::options()
     };
     OpenLog::open(files, cluster, member, options)
 }
@@ -42,7 +42,7 @@ struct Log {
 
 impl Log {
     fn open(path: &Path, cache: usize) -> Self {
-        let runner = Runner::Threads(RaftThread::start(|_, _| ()).unwrap());
+        let runner = Runner::Threads(Box::new(RaftThread::start(|_, _| ()).unwrap()));
         let (storage, thread) =
             LogStorage::start(open(path, "test", 1).unwrap(), cache, &runner, &Alarm::new()).unwrap();
         Self { storage, _thread: JoinOnDrop(Some(thread)) }
@@ -61,7 +61,7 @@ impl Log {
     }
 
     async fn read(&mut self, start: u64, end: u64) -> Vec<Entry> {
-        self.storage.get_log_reader().await.try_get_log_entries(start..end).await.unwrap()
+        self.storage.reader().read(start, end, usize::MAX).await.unwrap()
     }
 
     async fn bounds(&mut self) -> (Option<LogId>, Option<LogId>) {
@@ -81,7 +81,7 @@ async fn votes_and_the_committed_index_survive() {
     log.storage.save_committed(Some(id(3, 7))).await.unwrap();
     log.close();
     let mut log = Log::open(directory.path(), 1 << 20);
-    assert_eq!(log.storage.get_log_reader().await.read_vote().await.unwrap(), Some(vote));
+    assert_eq!(log.storage.reader().vote(), Some(vote));
     assert_eq!(log.storage.read_committed().await.unwrap(), Some(id(3, 7)));
 }
 
@@ -109,10 +109,10 @@ async fn lagging_reader_gets_bounded_batches_from_disk() {
         log.append(vec![entry.clone()]).await;
     }
 
-    let mut reader = log.storage.get_log_reader().await;
+    let reader = log.storage.reader();
     let mut next = 0;
     while next < 20 {
-        let batch = reader.limited_get_log_entries(next, 20).await.unwrap();
+        let batch = reader.read_batch(next, 20).await.unwrap();
         assert!((1..=5).contains(&batch.len()), "{}", batch.len());
         assert_eq!(batch, entries[next as usize..next as usize + batch.len()]);
         next += batch.len() as u64;
@@ -135,9 +135,9 @@ async fn purged_entries_are_never_replaced_by_later_ones() {
     let mut log = Log::open(directory.path(), 0);
     log.append((0..10).map(|index| entry(1, index, 10)).collect()).await;
     log.storage.purge(id(1, 4)).await.unwrap();
-    let mut reader = log.storage.get_log_reader().await;
-    assert!(reader.limited_get_log_entries(3, 9).await.unwrap().is_empty());
-    assert_eq!(reader.limited_get_log_entries(5, 7).await.unwrap().len(), 2);
+    let reader = log.storage.reader();
+    assert!(reader.read_batch(3, 9).await.unwrap().is_empty());
+    assert_eq!(reader.read_batch(5, 7).await.unwrap().len(), 2);
     drop(reader);
     log.close();
 }

@@ -1,0 +1,264 @@
+//! The volume's only writer.
+
+use crate::device::{self, BLOCK_SIZE, BlockDevice, IoError, MAX_IO_BYTES};
+use crate::error::Error;
+use crate::group::{Holder, Operation, Outcome};
+use crate::machine::Mount;
+use crate::replica::{Core, Replica};
+use crate::types::{Command, Lineage, Vote};
+use bytes::Bytes;
+use parking_lot::Mutex;
+use raftsman_raft::rt;
+use std::future::Future;
+use std::ops::Range;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Semaphore;
+
+/// A discard is committed in entries of this many blocks, so that none takes long to apply.
+const DISCARD_BLOCKS: u64 = 1 << 14;
+
+/// An order to attach. Repeating it, as after a restart, resumes the same attachment unless that has been revoked.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Claim {
+    pub lineage: Lineage,
+    /// One more than [`crate::Status::epoch`]. So a delayed or replayed order cannot bring an old holder back.
+    pub epoch: u64,
+    /// The user, such as a pod's UID.
+    pub holder: String,
+    /// The holder is certain to be frozen this long after the start of its last successful renewal, on any node's clock.
+    pub grace: Duration,
+}
+
+/// Dropping it ends the renewals of its lease, but leaves the volume attached, so that a successor can resume.
+pub struct Attachment {
+    core: Arc<Core>,
+    mount: Mount,
+    /// The vote under which this copy has applied an entry of its own, and found the attachment unrevoked.
+    confirmed: Mutex<Vote>,
+    confirming: tokio::sync::Mutex<()>,
+    /// One permit per block in flight.
+    budget: Semaphore,
+}
+
+impl Replica {
+    /// Attaches the volume here, and moves the leadership to this copy. Its time does not depend on the volume's size.
+    /// The holder has no lease until [`crate::Host::renew_leases`] reports one.
+    pub async fn attach(&self, claim: &Claim) -> Result<Attachment, Error> {
+        let core = &self.core;
+        let id = core.peers.id;
+        if claim.lineage != id.lineage {
+            return Err(Error::Refused(format!("this copy has lineage {}, not {}", id.lineage, claim.lineage)));
+        }
+
+        let epoch = claim.epoch;
+        let holder = Holder { name: claim.holder.clone(), member: id.member, grace: claim.grace, revoked: false };
+        // Ask first, so that a claim that must fail does not take the leadership from the holder.
+        check_claim(epoch, &holder, core.commit(Operation::Barrier).await?)?;
+
+        let attach = Operation::Attach { epoch, holder: holder.clone() };
+        let (vote, outcome) = core.retry(|round| core.try_lead(&attach, Some(epoch), round)).await?;
+        check_claim(epoch, &holder, outcome)?;
+
+        let mount = Mount { epoch, token: rt::random() };
+        core.machine.update_view(|view| {
+            if view.ended_epoch >= epoch {
+                Err(Error::Revoked(epoch))
+            } else if view.mount.is_some() {
+                Err(Error::Busy("this attachment is in use"))
+            } else if !view.is_settled() {
+                Err(Error::NoQuorum)
+            } else {
+                view.mount = Some(mount);
+                Ok(())
+            }
+        })?;
+
+        let blocks = core.options().in_flight_bytes(core.size()) / BLOCK_SIZE;
+        Ok(Attachment {
+            core: core.clone(),
+            mount,
+            confirmed: Mutex::new(vote),
+            confirming: tokio::sync::Mutex::new(()),
+            budget: Semaphore::new(blocks as usize),
+        })
+    }
+}
+
+/// Whether the claim is the current attachment, or can become the next.
+fn check_claim(epoch: u64, claimant: &Holder, state: Outcome) -> Result<(), Error> {
+    match state.holder {
+        _ if epoch < state.epoch => Err(Error::Revoked(epoch)),
+        None if epoch == state.epoch => Err(Error::Revoked(epoch)),
+        None if epoch == state.epoch + 1 => Ok(()),
+        None => Err(Error::WrongEpoch { requested: epoch, current: state.epoch }),
+        Some(holder) if epoch == state.epoch && holder.revoked => Err(Error::Revoked(epoch)),
+        Some(holder) if epoch == state.epoch && holder == *claimant => Ok(()),
+        Some(holder) => Err(Error::Held(holder)),
+    }
+}
+
+impl Attachment {
+    pub fn epoch(&self) -> u64 {
+        self.mount.epoch
+    }
+
+    /// Frees the volume without waiting for the lease. The holder must have stopped for good, and unmounted.
+    /// After an error, [`Replica::revoke`] frees it.
+    pub async fn detach(self) -> Result<(), Error> {
+        let (core, epoch) = (self.core.clone(), self.mount.epoch);
+        drop(self);
+
+        core.commit(Operation::Release { epoch }).await.map(drop)
+    }
+
+    /// Waits until all I/O fails, and returns the error with which it does.
+    pub async fn ended(&self) -> IoError {
+        let machine = &self.core.machine;
+        tokio::select! {
+            biased;
+            () = machine.wait_for(|view| view.mount != Some(self.mount)) => IoError::Fenced,
+            _ = machine.stopped() => IoError::Stopped,
+        }
+    }
+
+    fn check(&self) -> Result<(), IoError> {
+        if self.core.machine.view().mount != Some(self.mount) {
+            return Err(IoError::Fenced);
+        }
+
+        self.core.machine.check_running().map_err(|_| IoError::Stopped)
+    }
+
+    /// Waits for as long as the attachment lasts, and prods the group meanwhile. `None` if the vote has changed.
+    async fn wait_as_leader<T>(&self, vote: Vote, future: impl Future<Output = T>) -> Result<Option<T>, IoError> {
+        let mut future = pin!(future);
+        loop {
+            if let Ok(output) = rt::timeout(self.core.options().retry_delay() * 4, &mut future).await {
+                return Ok(Some(output));
+            }
+
+            self.check()?;
+            if self.core.log.vote() != Some(vote) {
+                return Ok(None);
+            }
+            self.core.prod().await;
+        }
+    }
+
+    /// Returns once this copy leads, as far as it knows. It then has every write of the attachment, even those whose
+    /// outcome was unknown, and no other copy's log can bring one back later.
+    async fn confirm(&self) -> Result<Vote, IoError> {
+        let current = || Some(*self.confirmed.lock()).filter(|vote| self.core.log.vote() == Some(*vote));
+        self.check()?;
+        if let Some(vote) = current() {
+            return Ok(vote);
+        }
+
+        let _confirming = self.confirming.lock().await;
+        let mut round = 0;
+        loop {
+            self.check()?;
+            if let Some(vote) = current() {
+                return Ok(vote);
+            }
+
+            match self.core.try_lead(&Operation::Barrier, Some(self.mount.epoch), round).await {
+                Ok(Some((vote, _))) => *self.confirmed.lock() = vote,
+                Ok(None) => self.core.pause(round).await,
+                Err(Error::Revoked(_)) => return Err(IoError::Fenced),
+                Err(_) => return Err(IoError::Stopped),
+            }
+            round += 1;
+        }
+    }
+
+    async fn commit(&self, command: Command) -> Result<(), IoError> {
+        loop {
+            let vote = self.confirm().await?;
+            let write = async {
+                self.core.wait_for_log_space().await;
+                self.core.raft.client_write(command.clone()).await
+            };
+
+            match self.wait_as_leader(vote, write).await? {
+                Some(Ok(response)) if response.data.accepted => return Ok(()),
+                Some(Ok(_)) => return Err(IoError::Fenced),
+                Some(Err(error)) if error.fatal().is_some() => return Err(IoError::Stopped),
+                Some(Err(_)) => self.core.pause(0).await,
+                None => {}
+            }
+        }
+    }
+
+    async fn with_budget<T>(
+        &self,
+        blocks: &Range<u64>,
+        io: impl Future<Output = Result<T, IoError>>,
+    ) -> Result<T, IoError> {
+        let _permit =
+            self.budget.acquire_many((blocks.end - blocks.start) as u32).await.map_err(|_| IoError::Stopped)?;
+        io.await
+    }
+
+    async fn read_blocks(&self, blocks: Range<u64>) -> Result<Bytes, IoError> {
+        let mut round = 0;
+        loop {
+            self.confirm().await?;
+
+            let (mount, blocks) = (self.mount, blocks.clone());
+            let read = self
+                .core
+                .machine
+                .run(move |machine| Ok(machine.read_mounted(mount, blocks)?.map(|extent| extent.into_data())));
+            match read.await.map_err(|_| IoError::Stopped)?.ok_or(IoError::Fenced)? {
+                Ok(data) => return Ok(data),
+                Err(damaged) => self.core.repair_for_read(&damaged, round).await?,
+            }
+            round += 1;
+        }
+    }
+}
+
+#[async_trait::async_trait]
+impl BlockDevice for Attachment {
+    fn size(&self) -> u64 {
+        self.core.size()
+    }
+
+    async fn read(&self, offset: u64, length: usize) -> Result<Bytes, IoError> {
+        let blocks = device::blocks(offset, length as u64, MAX_IO_BYTES as u64, self.size())?;
+        self.with_budget(&blocks, self.read_blocks(blocks.clone())).await
+    }
+
+    async fn write(&self, offset: u64, data: Bytes) -> Result<(), IoError> {
+        let blocks = device::blocks(offset, data.len() as u64, MAX_IO_BYTES as u64, self.size())?;
+        if blocks.is_empty() {
+            return self.check();
+        }
+
+        let operation = Operation::Write { epoch: self.mount.epoch, blocks: blocks.clone() };
+        let write = async { self.commit(operation.encode(&data).map_err(|_| IoError::Stopped)?).await };
+        self.with_budget(&blocks, write).await
+    }
+
+    async fn flush(&self) -> Result<(), IoError> {
+        self.confirm().await.map(drop)
+    }
+
+    async fn discard(&self, offset: u64, length: u64) -> Result<(), IoError> {
+        for blocks in device::pieces(device::blocks(offset, length, u64::MAX, self.size())?, DISCARD_BLOCKS) {
+            let command = Operation::Discard { epoch: self.mount.epoch, blocks }.encode(&[]);
+            self.with_budget(&(0..1), self.commit(command.map_err(|_| IoError::Stopped)?)).await?;
+        }
+
+        Ok(())
+    }
+}
+
+impl Drop for Attachment {
+    fn drop(&mut self) {
+        self.core.machine.update_view(|view| view.mount.take_if(|mount| *mount == self.mount));
+    }
+}

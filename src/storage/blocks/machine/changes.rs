@@ -1,0 +1,154 @@
+//! What has changed in an image: since an index by chunk, and since a moment by block. Transfers and repairs use it.
+
+use super::{Machine, State};
+use crate::device::BLOCK_SIZE;
+use crate::group::Group;
+use crate::image::Extent;
+use crate::protocol::Piece;
+use crate::types::LogId;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// Records the blocks that entries change, until it is dropped.
+pub(crate) struct Changes {
+    chunk_blocks: u64,
+    /// For each chunk, one bit per block.
+    masks: Mutex<BTreeMap<u64, u64>>,
+    /// A transfer has changed the image, which is not recorded.
+    is_incomplete: AtomicBool,
+}
+
+impl Changes {
+    pub(super) fn record(&self, blocks: &Range<u64>) {
+        let mut masks = self.masks.lock();
+        for block in blocks.clone() {
+            *masks.entry(block / self.chunk_blocks).or_default() |= 1 << (block % self.chunk_blocks);
+        }
+    }
+
+    pub(super) fn interrupt(&self) {
+        self.is_incomplete.store(true, Ordering::Relaxed);
+    }
+
+    fn may_contain(&self, block: u64) -> bool {
+        let mask = self.masks.lock().get(&(block / self.chunk_blocks)).copied().unwrap_or(0);
+        self.is_incomplete.load(Ordering::Relaxed) || mask & (1 << (block % self.chunk_blocks)) != 0
+    }
+}
+
+/// The runs of consecutive blocks in a chunk's mask.
+fn runs(first: u64, mut mask: u64) -> impl Iterator<Item = Range<u64>> {
+    std::iter::from_fn(move || {
+        if mask == 0 {
+            return None;
+        }
+
+        let start = mask.trailing_zeros();
+        let end = start + (mask >> start).trailing_ones();
+        mask &= u64::MAX.unbounded_shl(end);
+        Some(first + u64::from(start)..first + u64::from(end))
+    })
+}
+
+impl Machine {
+    /// Starts to record changes, and returns the state from which they count.
+    pub(crate) fn track(&self) -> io::Result<(Arc<Changes>, Group)> {
+        let mut state = self.exclusive()?;
+        let changes = Arc::new(Changes {
+            chunk_blocks: self.image.chunk_blocks,
+            masks: Mutex::default(),
+            is_incomplete: AtomicBool::new(false),
+        });
+        state.trackers.retain(|tracker| tracker.strong_count() > 0);
+        state.trackers.push(Arc::downgrade(&changes));
+
+        Ok((changes, self.view().group.clone()))
+    }
+
+    /// Takes the changes so far, as runs within chunks, and returns the state to which they lead.
+    pub(crate) fn take_changes(
+        &self,
+        changes: &Changes,
+    ) -> io::Result<(impl Iterator<Item = Range<u64>> + Send + use<>, Group)> {
+        let _state = self.shared()?;
+        let chunk_blocks = changes.chunk_blocks;
+        let masks = std::mem::take(&mut *changes.masks.lock());
+
+        Ok((
+            masks.into_iter().flat_map(move |(chunk, mask)| runs(chunk * chunk_blocks, mask)),
+            self.view().group.clone(),
+        ))
+    }
+
+    /// Those of the chunks that have changed after an index.
+    pub(crate) fn changed_chunks(&self, chunks: Range<u64>, after: u64) -> io::Result<Vec<u64>> {
+        let state = self.shared()?;
+        let versions = self.versions(&state, chunks.clone())?;
+
+        Ok(chunks.zip(versions).filter(|(_, version)| *version > after).map(|(chunk, _)| chunk).collect())
+    }
+
+    fn versions(&self, state: &State, chunks: Range<u64>) -> io::Result<Vec<u64>> {
+        let stored = self.or_fail(self.image.versions(chunks.clone()))?;
+        Ok(chunks.zip(stored).map(|(chunk, stored)| state.versions.get(&chunk).copied().unwrap_or(stored)).collect())
+    }
+
+    /// Reads runs of blocks, each within one chunk, as they are now.
+    pub(crate) fn read_pieces(&self, runs: &[Range<u64>]) -> io::Result<Vec<Piece>> {
+        let read = |blocks: &Range<u64>| {
+            let state = self.shared()?;
+            let version = self.versions(&state, self.image.chunks_of(blocks))?.into_iter().max().unwrap_or(u64::MAX);
+            Ok(Piece { version, extent: self.or_fail(self.image.read(blocks.clone()))? })
+        };
+
+        runs.iter().map(read).collect()
+    }
+
+    /// Reads a block for another copy's repair, with the entry as of which it is right. `None` if unsettled.
+    pub(crate) fn read_settled(&self, block: u64) -> io::Result<Option<(Option<LogId>, Extent)>> {
+        let _state = self.shared()?;
+        let applied = {
+            let view = self.view();
+            if !view.is_settled() || block >= view.group.size / BLOCK_SIZE {
+                return Ok(None);
+            }
+            view.group.applied
+        };
+
+        Ok(Some((applied, self.or_fail(self.image.read(block..block + 1))?)))
+    }
+
+    /// Replaces a block with its contents as of an applied entry since tracking began, unless it has changed meanwhile.
+    pub(crate) fn mend(&self, changes: &Changes, block: &Extent) -> io::Result<()> {
+        let _state = self.exclusive()?;
+        if changes.may_contain(block.first) {
+            return Ok(());
+        }
+
+        self.or_fail(self.image.store(block))?;
+        // The repair is in no log, so the next checkpoint has to sync it.
+        self.update_view(|view| {
+            view.repaired_blocks += 1;
+            view.unsynced_bytes += BLOCK_SIZE;
+        });
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn runs_cover_exactly_the_set_bits() {
+        for mask in [0, 1, 0b0110_1110, 1 << 63, u64::MAX, u64::MAX << 5, 0x5555_5555_5555_5555] {
+            let expected: Vec<u64> = (0..64).filter(|bit| mask >> bit & 1 == 1).map(|bit| 128 + bit).collect();
+            assert_eq!(runs(128, mask).flatten().collect::<Vec<_>>(), expected);
+        }
+        assert_eq!(runs(0, 0b0110_1110).collect::<Vec<_>>(), [1..4, 5..7]);
+    }
+}

@@ -1,0 +1,171 @@
+//! The messages between nodes, and the [`Transport`] that carries them.
+//!
+//! A request is a version byte and a [`Message`]. Its response is a `Result<T, String>`, where each request names its
+//! `T`. The encoding is positional: variants and fields keep their order.
+
+use crate::device::BLOCK_SIZE;
+use crate::group::{Group, Operation};
+use crate::image::Extent;
+use crate::types::{CopyId, LogId, MemberId, Node, TypeConfig, Vote};
+use bytes::Bytes;
+use openraft::raft::{AppendEntriesRequest, VoteRequest};
+use raftsman_raft::{codec, rt};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::io;
+use std::time::Duration;
+
+const VERSION: u8 = 1;
+
+/// Delivers requests to [`crate::Host::handle`] on other nodes, and authenticates both ends.
+///
+/// Requests may be lost, delayed or reordered; replication is fastest if those of one lane arrive in the order in which
+/// their calls were first polled. The caller bounds the wait by dropping the call.
+#[async_trait::async_trait]
+pub trait Transport: Send + Sync + 'static {
+    async fn call(&self, to: &Node, lane: Lane, request: Bytes) -> io::Result<Bytes>;
+}
+
+/// Requests of one lane should not wait behind those of the other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Lane {
+    Data,
+    Lease,
+}
+
+/// Whether the peer that sent a request may reach the volume of this name. It is asked for every request.
+pub type Access = dyn Fn(&str) -> bool + Send + Sync;
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Address {
+    pub(crate) volume: String,
+    pub(crate) copy: CopyId,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Message {
+    Copy(Address, Box<Request>),
+    /// Renews the leases of these epochs. Response: `Vec<Grant>`.
+    Renew(Vec<(Address, u64)>),
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Request {
+    /// Response: `AppendEntriesResponse`.
+    Append(AppendEntriesRequest<TypeConfig>),
+    /// Response: `VoteResponse`.
+    Vote(VoteRequest<TypeConfig>),
+    /// Response: [`Probe`].
+    Probe,
+    /// One attempt to commit, which may be passed on `hops` times. Response: `Option<Outcome>`.
+    Propose { operation: Operation, hops: u8, round: u32 },
+    /// The receiver must reach the entry `needed`. Response: `Result<Started, Vote>`, with a higher vote as the error.
+    BeginTransfer { vote: Vote, needed: LogId, chunk_blocks: u64 },
+    /// Response: `()`.
+    Pieces(Pieces),
+    /// `group` is absent if the receiver needed nothing. Response: the receiver's `Vote`.
+    EndTransfer { token: u64, last: LogId, group: Option<Group> },
+    /// Response: `(Option<LogId>, Extent)`, the block as of an entry at or after this one.
+    ReadBlock { block: u64, after: Option<LogId> },
+    /// Response: `Digest`.
+    Digest(LogId),
+    /// Response: whether one of the sources has supplied the block.
+    Repair { block: u64, sources: Vec<MemberId> },
+    /// Response: `Result<(), String>`, with a lack of space as the error.
+    Reserve { size: u64 },
+    /// Response: the `Duration` since the receiver last renewed a lease.
+    EndLease { epoch: u64 },
+    /// The receiver has lost entries, and must never serve again. Response: `()`.
+    Retire,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Grant {
+    Granted,
+    Revoked,
+    Unavailable,
+}
+
+/// A copy's state.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Probe {
+    pub(crate) term: u64,
+    pub(crate) is_leader: bool,
+    pub(crate) last: Option<LogId>,
+    pub(crate) applied: Option<LogId>,
+    pub(crate) is_settled: bool,
+    pub(crate) ended_epoch: u64,
+    pub(crate) rebuild: Option<Progress>,
+    pub(crate) repaired_blocks: u64,
+}
+
+/// How far a rebuild is. The total grows with the writes during it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Progress {
+    pub sent_bytes: u64,
+    pub total_bytes: u64,
+}
+
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Started {
+    pub(crate) token: u64,
+    pub(crate) applied: Option<LogId>,
+}
+
+/// Blocks of one chunk, and that chunk's version.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Piece {
+    pub(crate) version: u64,
+    pub(crate) extent: Extent,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Pieces {
+    pub(crate) token: u64,
+    /// The volume's size, which may have grown during the transfer.
+    pub(crate) size: u64,
+    pub(crate) progress: Progress,
+    pub(crate) pieces: Vec<Piece>,
+}
+
+impl Pieces {
+    pub(crate) fn is_well_formed(&self) -> bool {
+        let fits = |extent: &Extent| extent.is_well_formed() && extent.blocks().end <= self.size / BLOCK_SIZE;
+        crate::options::validate_size(self.size).is_ok() && self.pieces.iter().all(|piece| fits(&piece.extent))
+    }
+}
+
+impl Message {
+    pub(crate) fn decode(request: &[u8]) -> Result<Self, String> {
+        match codec::decode_first::<u8>(request) {
+            Ok(VERSION) => codec::decode(&request[1..]).map_err(|error| error.to_string()),
+            _ => Err(format!("this node speaks only version {VERSION} of the volumes' protocol")),
+        }
+    }
+
+    pub(crate) async fn send<T: DeserializeOwned>(
+        self,
+        transport: &dyn Transport,
+        to: &Node,
+        timeout: Duration,
+    ) -> Result<T, String> {
+        let response = self.exchange(transport, to, timeout).await.map_err(|error| error.to_string())?;
+        codec::decode(&response).map_err(|error| error.to_string())?
+    }
+
+    async fn exchange(self, transport: &dyn Transport, to: &Node, timeout: Duration) -> io::Result<Bytes> {
+        let lane = if matches!(self, Self::Renew(_)) { Lane::Lease } else { Lane::Data };
+        let request = codec::encode_bytes(&(VERSION, self))?;
+
+        rt::timeout(timeout, transport.call(to, lane, request)).await.map_err(io::Error::other)?
+    }
+}
+
+pub(crate) fn success<T: Serialize>(value: &T) -> Bytes {
+    codec::encode_bytes(&Ok::<_, String>(value)).unwrap_or_else(|error| failure(&error.to_string()))
+}
+
+pub(crate) fn failure(reason: &str) -> Bytes {
+    // Encoding text cannot fail, and an empty response would be an error too.
+    codec::encode_bytes(&Err::<(), _>(reason)).unwrap_or_default()
+}

@@ -1,0 +1,149 @@
+//! Answers the requests of other copies.
+
+use super::repair::Repair;
+use super::{Core, Replica};
+use crate::device::BLOCK_SIZE;
+use crate::error::Error;
+use crate::group::{Group, Operation};
+use crate::machine::{Installation, snapshot_meta};
+use crate::options::validate_size;
+use crate::protocol::{Pieces, Request, Started, success};
+use crate::types::{LogId, RaftSnapshot, TypeConfig, Vote};
+use bytes::Bytes;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use raftsman_raft::rt;
+use std::io;
+use std::sync::Arc;
+
+fn transfer_ended() -> Error {
+    Error::Refused("the transfer has ended".into())
+}
+
+impl Replica {
+    pub(crate) async fn serve(&self, request: Request, bytes: usize) -> Result<Bytes, Error> {
+        let cost = u32::try_from(bytes as u64 + 16 * BLOCK_SIZE).unwrap_or(u32::MAX);
+        let _permit = self.core.request_budget.try_acquire_many(cost).map_err(|_| Error::Busy("too many requests"))?;
+
+        self.core.with_deadline(self.core.respond(request)).await
+    }
+}
+
+impl Core {
+    async fn respond(self: &Arc<Self>, request: Request) -> Result<Bytes, Error> {
+        Ok(match request {
+            Request::Append(request) => success(&self.append(request).await?),
+            Request::Vote(request) => success(&self.raft.vote(request).await.map_err(Error::stopped)?),
+            Request::Probe => success(&self.probe()),
+            Request::Propose { operation, hops, round } => {
+                if matches!(operation, Operation::Write { .. } | Operation::Discard { .. } | Operation::Attach { .. }) {
+                    return Err(Error::Refused("only the leader's own attachment may do that".into()));
+                }
+                success(&Box::pin(self.try_commit(&operation, hops, round)).await?)
+            }
+            Request::BeginTransfer { vote, needed, chunk_blocks } => {
+                success(&self.begin_transfer(vote, needed, chunk_blocks).await?)
+            }
+            Request::Pieces(pieces) => success(&self.receive(pieces).await?),
+            Request::EndTransfer { token, last, group } => {
+                // On its own task, because the gate must stay closed even if the sender goes away.
+                let core = self.clone();
+                let end = rt::spawn(async move { core.while_running(core.end_transfer(token, last, group)).await });
+                success(&end.await.map_err(Error::stopped)??)
+            }
+            Request::ReadBlock { block, after } => {
+                self.machine.wait_for(|view| view.group.applied >= after || !view.is_settled()).await;
+                let read = self.machine.run(move |machine| machine.read_settled(block)).await?;
+                success(&read.filter(|(applied, _)| *applied >= after).ok_or(Error::NoQuorum)?)
+            }
+            Request::Digest(log_id) => success(&self.digest(log_id).await?),
+            Request::Repair { block, sources } => {
+                success(&(Box::pin(self.peers.repair(block, Some(&sources))).await? == Repair::Done))
+            }
+            Request::Reserve { size } => {
+                validate_size(size)?;
+                let reserved = self.machine.run(move |machine| machine.reserve(size)).await?;
+                success(&reserved.map_err(|error| error.to_string()))
+            }
+            Request::EndLease { epoch } => success(&self.end_lease(epoch).await?),
+            Request::Retire => {
+                self.machine.run(|machine| machine.update_meta(|meta| meta.is_retired = true)).await?;
+                let reason = io::Error::other("its disk has lost writes that it had acknowledged");
+                self.machine.alarm.raise("the volume's leader has retired this copy", &reason);
+                success(&())
+            }
+        })
+    }
+
+    async fn append(
+        &self,
+        request: AppendEntriesRequest<TypeConfig>,
+    ) -> Result<AppendEntriesResponse<TypeConfig>, Error> {
+        // Only a delay: entries that fill the log may need this very request to be committed.
+        if !request.entries.is_empty() {
+            let _ = rt::timeout(self.options().timeout / 2, self.wait_for_log_space()).await;
+        }
+
+        let _gate = self.append_gate.read().await;
+        self.raft.append_entries(request).await.map_err(Error::stopped)
+    }
+
+    async fn begin_transfer(
+        &self,
+        vote: Vote,
+        needed: LogId,
+        chunk_blocks: u64,
+    ) -> Result<Result<Started, Vote>, Error> {
+        if chunk_blocks != self.machine.chunk_blocks() {
+            return Err(Error::Refused("the copies have chunks of different sizes".into()));
+        }
+
+        // An empty append makes Raft check the vote, and store it.
+        let heartbeat = AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
+        if let AppendEntriesResponse::HigherVote(higher) = self.append(heartbeat).await? {
+            return Ok(Err(higher));
+        }
+
+        let _gate = self.append_gate.write().await;
+        self.drain().await?;
+
+        let log = self.log.clone();
+        let started = self.machine.run(move |machine| machine.begin_transfer(&log, vote, needed)).await?;
+        started.map(Ok).ok_or_else(transfer_ended)
+    }
+
+    /// Waits until everything that Raft knows to be committed is applied.
+    async fn drain(&self) -> Result<(), Error> {
+        let committed =
+            self.raft.with_raft_state(|state| state.local_committed().copied()).await.map_err(Error::stopped)?;
+        self.machine.wait_for(|view| view.group.applied >= committed).await;
+        Ok(())
+    }
+
+    async fn receive(&self, pieces: Pieces) -> Result<(), Error> {
+        if !pieces.is_well_formed() {
+            return Err(Error::Refused("malformed blocks".into()));
+        }
+
+        let log = self.log.clone();
+        self.machine.run(move |machine| machine.receive(&log, &pieces)).await?.then_some(()).ok_or_else(transfer_ended)
+    }
+
+    async fn end_transfer(&self, token: u64, last: LogId, group: Option<Group>) -> Result<Vote, Error> {
+        let _gate = self.append_gate.write().await;
+        self.drain().await?;
+
+        let log = self.log.clone();
+        let vote =
+            self.machine.run(move |machine| machine.transfer_vote(&log, token)).await?.ok_or_else(transfer_ended)?;
+
+        let Some(group) = group else {
+            let log = self.log.clone();
+            let ended = self.machine.run(move |machine| machine.end_empty_transfer(&log, token, last)).await?;
+            return ended.then_some(vote).ok_or_else(transfer_ended);
+        };
+
+        let meta = snapshot_meta(&group);
+        let snapshot = RaftSnapshot { meta, snapshot: Some(Box::new(Installation { token, group, last })) };
+        Ok(self.raft.install_full_snapshot(vote, snapshot).await.map_err(Error::stopped)?.vote)
+    }
+}
