@@ -14,6 +14,9 @@ const FEATURES: &str = "none,has_journal,ext_attr,resize_inode,dir_index,filetyp
 /// A blank volume has nothing to discard, and the kernel initializes the inode tables in the background.
 const EXTENDED_OPTIONS: &str = "nodiscard,lazy_itable_init=1";
 
+/// A store's writes are durable once they are acknowledged. Barriers would add two requests that do nothing to each commit.
+const MOUNT_OPTIONS: &str = "errors=remount-ro,barrier=0";
+
 fn run_mkfs(configure: impl FnOnce(&mut Command) -> &mut Command) -> io::Result<()> {
     let mut command = Command::new("mkfs.ext4");
     let output = configure(command.env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin").stdin(Stdio::null())).output()?;
@@ -36,5 +39,5 @@ pub(crate) fn format(device: &Path) -> io::Result<()> {
 }
 
 pub(crate) fn mount(device: &Path, target: &Path) -> nix::Result<()> {
-    nix::mount::mount(Some(device), target, Some("ext4"), MsFlags::MS_NODEV, Some("errors=remount-ro"))
+    nix::mount::mount(Some(device), target, Some("ext4"), MsFlags::MS_NODEV, Some(MOUNT_OPTIONS))
 }

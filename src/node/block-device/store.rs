@@ -23,9 +23,9 @@ pub enum StoreError {
 
 /// An array of blocks. Calls run concurrently, and may wait for any time.
 ///
-/// An engine can die in any call, which its successor then repeats. The store must therefore keep every acknowledged write
-/// when its process dies, flushed or not, because the kernel does not learn of the restart. An abandoned write may still take
-/// effect, but never after one that started later.
+/// A write or discard must be durable when it is acknowledged: the file system is mounted without barriers, and the kernel
+/// does not learn of an engine's restart. An engine can die in any call, which its successor then repeats. An abandoned write
+/// may still take effect, but never after one that started later.
 pub trait BlockStore: Sync {
     /// In bytes. It may grow, and never shrinks.
     fn size(&self) -> u64;
@@ -34,7 +34,7 @@ pub trait BlockStore: Sync {
 
     fn write(&self, offset: u64, data: Bytes) -> impl Future<Output = Result<(), StoreError>> + Send;
 
-    /// Makes every acknowledged write and discard survive a power cut.
+    /// Has nothing to write, and fails as a write would. Only programs that open the device call it, such as mkfs.
     fn flush(&self) -> impl Future<Output = Result<(), StoreError>> + Send;
 
     /// The range reads as zeros afterwards.

@@ -3,12 +3,13 @@
 use crate::device::{self, BLOCK_SIZE, BlockDevice, IoError, MAX_IO_BYTES};
 use crate::error::Error;
 use crate::group::{Holder, Operation, Outcome};
-use crate::machine::Mount;
+use crate::host::MAX_NAME_BYTES;
+use crate::image::Extent;
 use crate::replica::{Core, Replica};
-use crate::types::{Command, Lineage, Vote};
+use crate::types::{Command, Lineage, LogId, Vote};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use raftsman_raft::rt;
+use raftsman_raft::rt::{self, Instant};
 use std::future::Future;
 use std::ops::Range;
 use std::pin::pin;
@@ -18,6 +19,12 @@ use tokio::sync::Semaphore;
 
 /// A discard is committed in entries of this many blocks, so that none takes long to apply.
 const DISCARD_BLOCKS: u64 = 1 << 14;
+
+/// A cached read of up to this many blocks is quicker than a switch to another thread.
+const INLINE_READ_BLOCKS: u64 = 32;
+
+/// Reads that wait for the disk at a time. Each takes a thread, of which the node's other volumes need some too.
+const MAX_BLOCKING_READS: usize = 16;
 
 /// An order to attach. Repeating it, as after a restart, resumes the same attachment unless that has been revoked.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,12 +41,15 @@ pub struct Claim {
 /// Dropping it ends the renewals of its lease, but leaves the volume attached, so that a successor can resume.
 pub struct Attachment {
     core: Arc<Core>,
-    mount: Mount,
+    epoch: u64,
     /// The vote under which this copy has applied an entry of its own, and found the attachment unrevoked.
     confirmed: Mutex<Vote>,
     confirming: tokio::sync::Mutex<()>,
     /// One permit per block in flight.
     budget: Semaphore,
+    readers: Semaphore,
+    /// The last write that was answered, which the image may not have yet.
+    answered: Mutex<Option<LogId>>,
 }
 
 impl Replica {
@@ -51,6 +61,9 @@ impl Replica {
         if claim.lineage != id.lineage {
             return Err(Error::Refused(format!("this copy has lineage {}, not {}", id.lineage, claim.lineage)));
         }
+        if claim.holder.len() > MAX_NAME_BYTES {
+            return Err(Error::Refused(format!("a holder's name may have at most {MAX_NAME_BYTES} bytes")));
+        }
 
         let epoch = claim.epoch;
         let holder = Holder { name: claim.holder.clone(), member: id.member, grace: claim.grace, revoked: false };
@@ -61,7 +74,6 @@ impl Replica {
         let (vote, outcome) = core.retry(|round| core.try_lead(&attach, Some(epoch), round)).await?;
         check_claim(epoch, &holder, outcome)?;
 
-        let mount = Mount { epoch, token: rt::random() };
         core.machine.update_view(|view| {
             if view.ended_epoch >= epoch {
                 Err(Error::Revoked(epoch))
@@ -70,18 +82,20 @@ impl Replica {
             } else if !view.is_settled() {
                 Err(Error::NoQuorum)
             } else {
-                view.mount = Some(mount);
+                view.mount = Some(epoch);
                 Ok(())
             }
         })?;
 
-        let blocks = core.options().in_flight_bytes(core.size()) / BLOCK_SIZE;
+        let blocks = core.machine.log_budget.in_flight_bytes() / BLOCK_SIZE;
         Ok(Attachment {
             core: core.clone(),
-            mount,
+            epoch,
             confirmed: Mutex::new(vote),
             confirming: tokio::sync::Mutex::new(()),
             budget: Semaphore::new(blocks as usize),
+            readers: Semaphore::new(MAX_BLOCKING_READS),
+            answered: Mutex::new(None),
         })
     }
 }
@@ -101,13 +115,13 @@ fn check_claim(epoch: u64, claimant: &Holder, state: Outcome) -> Result<(), Erro
 
 impl Attachment {
     pub fn epoch(&self) -> u64 {
-        self.mount.epoch
+        self.epoch
     }
 
     /// Frees the volume without waiting for the lease. The holder must have stopped for good, and unmounted.
     /// After an error, [`Replica::revoke`] frees it.
     pub async fn detach(self) -> Result<(), Error> {
-        let (core, epoch) = (self.core.clone(), self.mount.epoch);
+        let (core, epoch) = (self.core.clone(), self.epoch);
         drop(self);
 
         core.commit(Operation::Release { epoch }).await.map(drop)
@@ -118,13 +132,13 @@ impl Attachment {
         let machine = &self.core.machine;
         tokio::select! {
             biased;
-            () = machine.wait_for(|view| view.mount != Some(self.mount)) => IoError::Fenced,
+            () = machine.wait_for(|view| view.mount != Some(self.epoch)) => IoError::Fenced,
             _ = machine.stopped() => IoError::Stopped,
         }
     }
 
     fn check(&self) -> Result<(), IoError> {
-        if self.core.machine.view().mount != Some(self.mount) {
+        if self.core.machine.view().mount != Some(self.epoch) {
             return Err(IoError::Fenced);
         }
 
@@ -164,7 +178,7 @@ impl Attachment {
                 return Ok(vote);
             }
 
-            match self.core.try_lead(&Operation::Barrier, Some(self.mount.epoch), round).await {
+            match self.core.try_lead(&Operation::Barrier, Some(self.epoch), round).await {
                 Ok(Some((vote, _))) => *self.confirmed.lock() = vote,
                 Ok(None) => self.core.pause(round).await,
                 Err(Error::Revoked(_)) => return Err(IoError::Fenced),
@@ -183,7 +197,11 @@ impl Attachment {
             };
 
             match self.wait_as_leader(vote, write).await? {
-                Some(Ok(response)) if response.data.accepted => return Ok(()),
+                Some(Ok(response)) if response.data.accepted => {
+                    let mut answered = self.answered.lock();
+                    *answered = (*answered).max(Some(response.data.log_id));
+                    return Ok(());
+                }
                 Some(Ok(_)) => return Err(IoError::Fenced),
                 Some(Err(error)) if error.fatal().is_some() => return Err(IoError::Stopped),
                 Some(Err(_)) => self.core.pause(0).await,
@@ -202,17 +220,37 @@ impl Attachment {
         io.await
     }
 
+    async fn wait_for_answered_writes(&self) -> Result<(), IoError> {
+        let answered = *self.answered.lock();
+        tokio::select! {
+            biased;
+            () = self.core.machine.wait_for(|view| view.group.applied >= answered) => Ok(()),
+            error = self.ended() => Err(error),
+        }
+    }
+
+    async fn read_image(&self, blocks: Range<u64>) -> Result<Option<Extent>, IoError> {
+        let machine = &self.core.machine;
+        let epoch = self.epoch;
+        if blocks.end - blocks.start <= INLINE_READ_BLOCKS
+            && let Some(extent) = machine.try_read_mounted(epoch, blocks.clone())
+        {
+            return Ok(Some(extent));
+        }
+
+        let _reader = self.readers.acquire().await.map_err(|_| IoError::Stopped)?;
+        machine.run(move |machine| machine.read_mounted(epoch, blocks)).await.map_err(|_| IoError::Stopped)
+    }
+
     async fn read_blocks(&self, blocks: Range<u64>) -> Result<Bytes, IoError> {
         let mut round = 0;
         loop {
             self.confirm().await?;
+            self.wait_for_answered_writes().await?;
 
-            let (mount, blocks) = (self.mount, blocks.clone());
-            let read = self
-                .core
-                .machine
-                .run(move |machine| Ok(machine.read_mounted(mount, blocks)?.map(|extent| extent.into_data())));
-            match read.await.map_err(|_| IoError::Stopped)?.ok_or(IoError::Fenced)? {
+            // Without blocks, the vote has changed or the attachment has ended, which the next confirmation finds out.
+            let Some(extent) = self.read_image(blocks.clone()).await? else { continue };
+            match extent.into_data() {
                 Ok(data) => return Ok(data),
                 Err(damaged) => self.core.repair_for_read(&damaged, round).await?,
             }
@@ -229,7 +267,12 @@ impl BlockDevice for Attachment {
 
     async fn read(&self, offset: u64, length: usize) -> Result<Bytes, IoError> {
         let blocks = device::blocks(offset, length as u64, MAX_IO_BYTES as u64, self.size())?;
-        self.with_budget(&blocks, self.read_blocks(blocks.clone())).await
+        let data = self.with_budget(&blocks, self.read_blocks(blocks.clone())).await?;
+
+        let mut counters = self.core.machine.counters.lock();
+        counters.reads += 1;
+        counters.read_bytes += data.len() as u64;
+        Ok(data)
     }
 
     async fn write(&self, offset: u64, data: Bytes) -> Result<(), IoError> {
@@ -238,9 +281,16 @@ impl BlockDevice for Attachment {
             return self.check();
         }
 
-        let operation = Operation::Write { epoch: self.mount.epoch, blocks: blocks.clone() };
+        let started = Instant::now();
+        let operation = Operation::Write { epoch: self.epoch, blocks: blocks.clone() };
         let write = async { self.commit(operation.encode(&data).map_err(|_| IoError::Stopped)?).await };
-        self.with_budget(&blocks, write).await
+        self.with_budget(&blocks, write).await?;
+
+        let mut counters = self.core.machine.counters.lock();
+        counters.writes += 1;
+        counters.written_bytes += data.len() as u64;
+        counters.write_time += started.elapsed();
+        Ok(())
     }
 
     async fn flush(&self) -> Result<(), IoError> {
@@ -249,7 +299,7 @@ impl BlockDevice for Attachment {
 
     async fn discard(&self, offset: u64, length: u64) -> Result<(), IoError> {
         for blocks in device::pieces(device::blocks(offset, length, u64::MAX, self.size())?, DISCARD_BLOCKS) {
-            let command = Operation::Discard { epoch: self.mount.epoch, blocks }.encode(&[]);
+            let command = Operation::Discard { epoch: self.epoch, blocks }.encode(&[]);
             self.with_budget(&(0..1), self.commit(command.map_err(|_| IoError::Stopped)?)).await?;
         }
 
@@ -259,6 +309,6 @@ impl BlockDevice for Attachment {
 
 impl Drop for Attachment {
     fn drop(&mut self) {
-        self.core.machine.update_view(|view| view.mount.take_if(|mount| *mount == self.mount));
+        self.core.machine.update_view(|view| view.mount.take_if(|mount| *mount == self.epoch));
     }
 }

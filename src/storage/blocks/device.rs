@@ -29,7 +29,7 @@ pub trait BlockDevice: Send + Sync + 'static {
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum IoError {
-    /// This and every later call fails.
+    /// The attachment was revoked. This and every later call fails.
     #[error("the attachment has ended")]
     Fenced,
     /// Only this request fails. Writing the block mends it.

@@ -96,6 +96,11 @@ pub(crate) struct Group {
 }
 
 impl Group {
+    /// No entry has the index 0.
+    pub(crate) fn applied_index(&self) -> u64 {
+        self.applied.map_or(0, |applied| applied.index())
+    }
+
     /// The newest epoch that can write no more.
     pub(crate) fn ended_epoch(&self) -> u64 {
         self.epoch.saturating_sub(u64::from(self.is_attached(self.epoch)))
@@ -113,12 +118,20 @@ impl Group {
         blocks.start < blocks.end && blocks.end <= self.size / BLOCK_SIZE
     }
 
+    pub(crate) fn accepts_write(&self, epoch: u64, blocks: &Range<u64>) -> bool {
+        self.is_attached(epoch) && self.contains(blocks)
+    }
+
+    pub(crate) fn outcome(&self, log_id: LogId, accepted: bool) -> Outcome {
+        Outcome { log_id, accepted, epoch: self.epoch, holder: self.holder.clone() }
+    }
+
     /// Returns whether the operation is accepted. One that is not changes nothing, not even the image.
     pub(crate) fn apply(&mut self, operation: &Operation) -> bool {
         match operation {
             Operation::Barrier => true,
             Operation::Write { epoch, blocks } | Operation::Discard { epoch, blocks } => {
-                self.is_attached(*epoch) && self.contains(blocks)
+                self.accepts_write(*epoch, blocks)
             }
             Operation::Digest { blocks } => self.contains(blocks),
             Operation::Attach { epoch, holder } => {

@@ -9,6 +9,7 @@ use crate::throttle::Throttle;
 use crate::types::{CopyId, Lineage, MemberId, Membership, Node, is_quorum};
 use bytes::Bytes;
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use raftsman_raft::files::Tree;
@@ -19,7 +20,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The name is a directory, and a part of the log's header.
-const MAX_NAME_BYTES: usize = 253;
+pub(crate) const MAX_NAME_BYTES: usize = 253;
+
+/// Changes a copy's files before they are loaded.
+type Prepare = Box<dyn FnOnce(&Storage) -> Result<(), Error> + Send>;
 
 /// What all copies of a node share.
 pub(crate) struct Environment {
@@ -103,7 +107,7 @@ impl Host {
     pub async fn create(&self, volume: &str, size: u64) -> Result<Replica, Error> {
         validate_size(size)?;
         self.change(volume, move |host, storage| {
-            host.start(storage, move |storage| storage.create(&Role::Founder, size))
+            host.start(storage, Box::new(move |storage| storage.create(&Role::Founder, size)))
         })
         .await
     }
@@ -112,7 +116,10 @@ impl Host {
     pub async fn join(&self, volume: &str, lineage: Lineage, size: u64) -> Result<Replica, Error> {
         validate_size(size)?;
         let role = Role::Joiner(lineage);
-        self.change(volume, move |host, storage| host.start(storage, move |storage| storage.create(&role, size))).await
+        self.change(volume, move |host, storage| {
+            host.start(storage, Box::new(move |storage| storage.create(&role, size)))
+        })
+        .await
     }
 
     /// Opens a copy, or reopens one that has stopped. It is silent until [`Replica::catch_up`] or a peer's request.
@@ -123,7 +130,7 @@ impl Host {
             }
 
             host.stop(&storage.volume).await;
-            host.start(storage, |_| Ok(())).await
+            host.start(storage, Box::new(|_| Ok(()))).await
         })
         .await
     }
@@ -161,7 +168,7 @@ impl Host {
             }
 
             host.stop(&storage.volume).await;
-            host.start(storage, move |storage| storage.begin_recovery(id, last)).await
+            host.start(storage, Box::new(move |storage| storage.begin_recovery(id, last))).await
         })
         .await
     }
@@ -191,17 +198,17 @@ impl Host {
         task.await.map_err(Error::stopped)?
     }
 
-    async fn start(
-        self,
-        storage: Storage,
-        prepare: impl FnOnce(&Storage) -> Result<(), Error> + Send + 'static,
-    ) -> Result<Replica, Error> {
-        let load = move || prepare(&storage).and_then(|()| storage.load()).map(|loaded| (storage, loaded));
-        let (storage, (machine, log)) = rt::blocking(load).await.map_err(Error::Io)??;
+    /// Boxed and not generic, because an `async fn` is compiled in the crate that awaits it. All of openraft would be
+    /// compiled again for each user of this crate, at that user's level of optimization.
+    fn start(self, storage: Storage, prepare: Prepare) -> BoxFuture<'static, Result<Replica, Error>> {
+        Box::pin(async move {
+            let load = move || prepare(&storage).and_then(|()| storage.load()).map(|loaded| (storage, loaded));
+            let (storage, (machine, log)) = rt::blocking(load).await.map_err(Error::Io)??;
 
-        let replica = Replica::start(&storage, machine, log).await?;
-        self.replicas.lock().insert(storage.volume, replica.clone());
-        Ok(replica)
+            let replica = Replica::start(&storage, machine, log).await?;
+            self.replicas.lock().insert(storage.volume, replica.clone());
+            Ok(replica)
+        })
     }
 
     async fn stop(&self, volume: &str) {
@@ -212,7 +219,12 @@ impl Host {
     }
 
     /// Answers a request from an authenticated peer.
-    pub async fn handle(&self, request: Bytes, access: &Access) -> Bytes {
+    pub fn handle<'a>(&'a self, request: Bytes, access: &'a Access) -> BoxFuture<'a, Bytes> {
+        // Boxed for the same reason as `start`.
+        Box::pin(self.respond(request, access))
+    }
+
+    async fn respond(&self, request: Bytes, access: &Access) -> Bytes {
         let bytes = request.len();
         let message = Message::decode(&request);
         drop(request);

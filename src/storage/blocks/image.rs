@@ -6,6 +6,7 @@ use crate::device::{BLOCK_SIZE, pieces};
 use bytes::Bytes;
 use raftsman_raft::files::{File, Files};
 use serde::{Deserialize, Serialize};
+use std::convert::Infallible;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -24,7 +25,8 @@ pub(crate) enum Checksum {
     /// Never written, or discarded: the block reads as zeroes, whatever the data file holds.
     Hole,
     Data(u32),
-    Invalid,
+    /// A damaged record, as it is stored.
+    Invalid(u64),
 }
 
 impl Checksum {
@@ -32,7 +34,7 @@ impl Checksum {
         let (kind, sum) = match self {
             Self::Hole => (1, 0),
             Self::Data(sum) => (2, sum),
-            Self::Invalid => (3, 0),
+            Self::Invalid(record) => return record.to_le_bytes(),
         };
         let covered = (u128::from(block) << 64) | (kind << 32) | u128::from(sum);
 
@@ -40,8 +42,15 @@ impl Checksum {
     }
 
     fn decode(record: [u8; CHECKSUM_BYTES as usize], block: u64) -> Self {
-        let candidates = [Self::Data(u64::from_le_bytes(record) as u32), Self::Hole];
-        candidates.into_iter().find(|candidate| candidate.encode(block) == record).unwrap_or(Self::Invalid)
+        let stored = u64::from_le_bytes(record);
+        let candidates = [Self::Data(stored as u32), Self::Hole];
+        candidates.into_iter().find(|candidate| candidate.encode(block) == record).unwrap_or(Self::Invalid(stored))
+    }
+
+    /// Whether one half of a damaged record is still this one's.
+    pub(crate) fn shares_a_half(self, block: u64, damaged: u64) -> bool {
+        let difference = u64::from_le_bytes(self.encode(block)) ^ damaged;
+        difference as u32 == 0 || difference >> 32 == 0
     }
 }
 
@@ -55,6 +64,23 @@ pub(crate) struct Extent {
 }
 
 impl Extent {
+    /// `fill` reads the blocks' data, and is called only if there is any.
+    fn load<E>(first: u64, records: &[u8], fill: impl FnOnce(&mut [u8]) -> Result<(), E>) -> Result<Self, E> {
+        let records = records.as_chunks().0.iter();
+        let checksums: Vec<Checksum> = records.zip(first..).map(|(record, at)| Checksum::decode(*record, at)).collect();
+        if checksums.iter().all(|checksum| *checksum == Checksum::Hole) {
+            return Ok(Self { first, checksums, data: Bytes::new() });
+        }
+
+        let mut data = vec![0; checksums.len() * BLOCK];
+        fill(&mut data)?;
+        for (block, _) in data.chunks_mut(BLOCK).zip(&checksums).filter(|(_, sum)| **sum == Checksum::Hole) {
+            block.fill(0);
+        }
+
+        Ok(Self { first, checksums, data: data.into() })
+    }
+
     pub(crate) fn blocks(&self) -> Range<u64> {
         self.first..self.first.saturating_add(self.checksums.len() as u64)
     }
@@ -80,7 +106,7 @@ impl Extent {
         self.checksums.iter().enumerate().map(|(at, checksum)| match checksum {
             Checksum::Hole => Some(*checksum),
             Checksum::Data(sum) => (crc32c::crc32c(self.data_of(at)) == *sum).then_some(*checksum),
-            Checksum::Invalid => None,
+            Checksum::Invalid(_) => None,
         })
     }
 
@@ -164,7 +190,8 @@ impl Image {
 
     /// Reserves disk space. The new blocks are invalid until they are initialized.
     pub(crate) fn reserve(&self, capacity: u64) -> io::Result<()> {
-        self.sizes(capacity).into_iter().try_for_each(|(file, bytes)| file.reserve(bytes))
+        // The largest file comes last, so that a failure keeps little.
+        self.sizes(capacity).into_iter().rev().try_for_each(|(file, bytes)| file.reserve(bytes))
     }
 
     /// Makes the blocks at the image's new end holes that have never changed.
@@ -190,20 +217,39 @@ impl Image {
         let first = blocks.start;
         let mut records = vec![0; ((blocks.end - first) * CHECKSUM_BYTES) as usize];
         self.checksums.read_at(&mut records, first * CHECKSUM_BYTES)?;
-        let records = records.as_chunks().0.iter();
-        let checksums: Vec<Checksum> = records.zip(blocks).map(|(record, at)| Checksum::decode(*record, at)).collect();
 
-        if checksums.iter().all(|checksum| *checksum == Checksum::Hole) {
-            return Ok(Extent { first, checksums, data: Bytes::new() });
+        let Ok(extent) = Extent::load(first, &records, |data| {
+            self.read_data(first, data);
+            Ok::<(), Infallible>(())
+        });
+        Ok(extent)
+    }
+
+    /// A block that the disk cannot read is left zeroed, so that it fails its checksum and is repaired. Stopping the copy
+    /// would not help: it would meet the same sector again once reopened.
+    fn read_data(&self, first: u64, data: &mut [u8]) {
+        if self.data.read_at(data, first * BLOCK_SIZE).is_ok() {
+            return;
         }
 
-        let mut data = vec![0; checksums.len() * BLOCK];
-        self.data.read_at(&mut data, first * BLOCK_SIZE)?;
-        for (block, _) in data.chunks_mut(BLOCK).zip(&checksums).filter(|(_, sum)| **sum == Checksum::Hole) {
-            block.fill(0);
+        for (contents, block) in data.chunks_mut(BLOCK).zip(first..) {
+            if let Err(error) = self.data.read_at(contents, block * BLOCK_SIZE) {
+                tracing::warn!(%error, offset = block * BLOCK_SIZE, "failed to read a block; treating it as damaged");
+                contents.fill(0);
+            }
+        }
+    }
+
+    /// Like [`Image::read`], but only from the kernel's cache.
+    pub(crate) fn try_read(&self, blocks: Range<u64>) -> Option<Extent> {
+        let first = blocks.start;
+        let mut records = vec![0; ((blocks.end - first) * CHECKSUM_BYTES) as usize];
+        if !self.checksums.try_read_at(&mut records, first * CHECKSUM_BYTES) {
+            return None;
         }
 
-        Ok(Extent { first, checksums, data: data.into() })
+        Extent::load(first, &records, |data| self.data.try_read_at(data, first * BLOCK_SIZE).then_some(()).ok_or(()))
+            .ok()
     }
 
     pub(crate) fn write(&self, first: u64, data: Bytes) -> io::Result<()> {

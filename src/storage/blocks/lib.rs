@@ -12,18 +12,21 @@
 //!   proposes, forwards or campaigns (`replica/lead.rs`). Only a leader that has entries for an unreachable copy retries.
 //! - **Checkpoints.** The image is synced after every quarter of the log's budget. The log keeps half of the budget,
 //!   and writes wait when it is full.
+//! - **No allocation.** A copy's image, log and record get all their space when it is created, so it runs on a full disk.
 //! - **Transfers.** A copy that the log no longer reaches gets the chunks that changed since its applied index, and then
 //!   the blocks that changed meanwhile, until the log reaches it again (`replica/send.rs`). Pinning the log instead would
-//!   take the disk space of all writes during a rebuild.
+//!   take the disk space of all writes during a rebuild. An interrupted transfer resumes (`machine/receive.rs`).
 //! - **Settling.** After a transfer or a restart, an image can hold parts of entries beyond its applied index. Its
 //!   *horizon* is an entry at or after the last of them. The copy is *settled* once it has applied that far.
 //!
 //! # Why no acknowledged write is lost
 //!
-//! 1. A write is answered only once it is committed and applied on the writer's copy. Without a quorum it waits.
+//! 1. A write is answered only once it is committed and in the durable log of the writer's copy, and a read waits until
+//!    the image has every answered write. Without a quorum a write waits.
 //! 2. After a restart or a change of its vote, a copy serves no I/O until it leads, has applied an entry of its own term,
 //!    and still holds the attachment.
-//! 3. An attachment fails for good before its image takes a later attachment's entry, or any block of a transfer.
+//! 3. An attachment fails for good before its image takes a later attachment's entry. A transfer may bring such an
+//!    entry's blocks early, so an attachment reads nothing while its copy is unsettled.
 //! 4. Entries are blind writes of whole blocks, and are applied only once they are in the local durable log. So a replay
 //!    mends whatever a power loss tore.
 //! 5. A checkpoint syncs the image, and then records the index with the epoch and membership as of that index. Only
@@ -40,9 +43,9 @@
 //! 10. Log, image and every message carry a lineage, which is drawn when a volume is created or recovered by force.
 //! 11. The group owns its epoch and membership; callers can only ask for the next step. Opening never creates a copy,
 //!     and only [`Host::delete`] removes one.
-//! 12. Every block has a checksum, which every read verifies. A scrub compares all copies at one index; the majority
-//!     repairs, and without one it stops. A transfer never makes a damaged block look intact, and keeps the receiver's
-//!     block if that is provably the same.
+//! 12. Every block has a checksum, which every read verifies; an unreadable block counts as damaged.
+//!     A scrub compares all copies at one index; the majority repairs, and without one it stops. A transfer never
+//!     makes a damaged block look intact, and keeps the receiver's block if that is provably the same.
 //!
 //! # Why there are never two writers
 //!
@@ -60,6 +63,7 @@
 //! the change was committed, so the revoking copy also waits for the grace since it applied the last change.
 
 mod attachment;
+mod counters;
 mod device;
 mod error;
 mod group;
@@ -78,6 +82,7 @@ mod throttle;
 mod types;
 
 pub use attachment::{Attachment, Claim};
+pub use counters::Counters;
 pub use device::{BLOCK_SIZE, BlockDevice, IoError, MAX_IO_BYTES};
 pub use error::Error;
 pub use group::Holder;

@@ -59,9 +59,9 @@ pub(crate) enum Request {
     Probe,
     /// One attempt to commit, which may be passed on `hops` times. Response: `Option<Outcome>`.
     Propose { operation: Operation, hops: u8, round: u32 },
-    /// The receiver must reach the entry `needed`. Response: `Result<Started, Vote>`, with a higher vote as the error.
-    BeginTransfer { vote: Vote, needed: LogId, chunk_blocks: u64 },
-    /// Response: `()`.
+    /// Response: `Result<Started, Vote>`, with a higher vote as the error.
+    BeginTransfer(Offer),
+    /// Response: the `Duration` for which the sender must pause, to keep to the receiver's background rate.
     Pieces(Pieces),
     /// `group` is absent if the receiver needed nothing. Response: the receiver's `Vote`.
     EndTransfer { token: u64, last: LogId, group: Option<Group> },
@@ -106,10 +106,37 @@ pub struct Progress {
     pub total_bytes: u64,
 }
 
+/// What a transfer has brought so far: the first `chunks` chunks have every change up to the entry at `index`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Cursor {
+    pub(crate) chunks: u64,
+    pub(crate) index: u64,
+}
+
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Offer {
+    pub(crate) vote: Vote,
+    /// The receiver must reach this entry.
+    pub(crate) needed: LogId,
+    /// The index up to which the sender has applied.
+    pub(crate) applied: u64,
+    pub(crate) chunk_blocks: u64,
+}
+
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct Started {
     pub(crate) token: u64,
     pub(crate) applied: Option<LogId>,
+    /// What earlier transfers have brought.
+    pub(crate) cursor: Cursor,
+}
+
+impl Started {
+    /// The index up to which the receiver has every change of a chunk.
+    pub(crate) fn known_index(&self, chunk: u64) -> u64 {
+        let applied = self.applied.map_or(0, |applied| applied.index());
+        if chunk < self.cursor.chunks { applied.max(self.cursor.index) } else { applied }
+    }
 }
 
 /// Blocks of one chunk, and that chunk's version.
@@ -125,10 +152,19 @@ pub(crate) struct Pieces {
     /// The volume's size, which may have grown during the transfer.
     pub(crate) size: u64,
     pub(crate) progress: Progress,
+    /// Covers only pieces that the receiver has acknowledged.
+    pub(crate) cursor: Cursor,
+    /// Whether they count against the background rate.
+    pub(crate) is_throttled: bool,
     pub(crate) pieces: Vec<Piece>,
 }
 
 impl Pieces {
+    /// The work of sending or storing them, in bytes. Holes take next to none.
+    pub(crate) fn cost(&self) -> u64 {
+        self.pieces.iter().map(|piece| BLOCK_SIZE.max(piece.extent.data.len() as u64)).sum()
+    }
+
     pub(crate) fn is_well_formed(&self) -> bool {
         let fits = |extent: &Extent| extent.is_well_formed() && extent.blocks().end <= self.size / BLOCK_SIZE;
         crate::options::validate_size(self.size).is_ok() && self.pieces.iter().all(|piece| fits(&piece.extent))

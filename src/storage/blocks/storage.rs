@@ -9,7 +9,8 @@ use crate::group::Group;
 use crate::host::Environment;
 use crate::image::Image;
 use crate::machine::Machine;
-use crate::meta::{Horizon, Meta};
+use crate::meta::{Horizon, Meta, MetaFile};
+use crate::protocol::Cursor;
 use crate::types::{CommittedLeaderId, CopyId, Lineage, LogId, Membership, Vote, term_of};
 use raftsman_raft::files::{Files, Lock};
 use raftsman_raft::log::{LogOptions, OpenLog};
@@ -81,10 +82,12 @@ impl Storage {
             volume: self.volume.clone(),
             id,
             chunk_blocks,
+            log: self.environment.options.log_budget(size),
             capacity: size,
             group,
             is_transferred: false,
             horizon: Horizon::default(),
+            cursor: Cursor::default(),
             ended_epoch: 0,
             is_retired: false,
             recovering: None,
@@ -93,7 +96,7 @@ impl Storage {
 
         self.create_log(&meta)?;
         self.environment.tree.sync("")?;
-        meta.store(&*files)
+        MetaFile::create(&*files, &meta)
     }
 
     /// Continues a state as a group of this copy alone. Indexes go on, so that the chunks' versions stay valid.
@@ -111,6 +114,7 @@ impl Storage {
     fn create_log(&self, meta: &Meta) -> io::Result<()> {
         let files = self.environment.tree.directory(&self.log_directory(meta.id.lineage))?;
         let mut appender = self.open_log(files, meta)?.appender;
+        appender.create_spares()?;
         if let Some(applied) = meta.group.applied {
             appender.set_vote(Vote::new(term_of(&applied), meta.id.member));
             appender.purge(applied)?;
@@ -120,8 +124,10 @@ impl Storage {
     }
 
     fn open_log(&self, files: Arc<dyn Files>, meta: &Meta) -> io::Result<OpenLog> {
-        let segment_bytes = self.environment.options.segment_bytes(meta.capacity);
+        let segment_bytes = meta.log.segment_bytes();
         let options = LogOptions {
+            // One segment is always in use.
+            max_spares: meta.log.segments() as usize - 1,
             group_bytes: (segment_bytes as usize / 4).min(1 << 20),
             buffer_bytes: 256 << 10,
             ..LogOptions::new(self.runner.clone(), segment_bytes, REPAIR_HINT)
@@ -161,7 +167,7 @@ impl Storage {
 
     fn load_as_is(&self) -> Result<(Machine, OpenLog), Error> {
         let (files, lock) = self.lock()?;
-        let meta = Meta::load(&*files).map_err(classify)?;
+        let (meta_file, meta) = MetaFile::open(&*files).map_err(classify)?;
         if meta.volume != self.volume {
             return Err(Error::Refused(format!("{} belongs to volume {}", files.display_path(), meta.volume)));
         }
@@ -185,7 +191,7 @@ impl Storage {
         }
 
         let image = Image::open(&*files, meta.chunk_blocks, meta.capacity).map_err(classify)?;
-        Ok((Machine::new(files, lock, image, meta, log.last), log))
+        Ok((Machine::new(files, lock, image, meta_file, meta, log.last), log))
     }
 
     /// Records the decision to recover, if the copy is still as it was planned. [`Storage::load`] carries it out.
@@ -224,6 +230,7 @@ impl Storage {
             id,
             group: self.found_group(id, group, last_term)?,
             horizon: Horizon::default(),
+            cursor: Cursor::default(),
             is_transferred: false,
             recovering: None,
             previous: Some(old.id.lineage),

@@ -4,6 +4,7 @@ use crate::host::Host;
 use crate::protocol::{Access, Lane, Transport};
 use crate::types::Node;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use raftsman_raft::rt::{self, Instant};
@@ -24,9 +25,12 @@ const QUEUED_REQUESTS: usize = 16;
 /// Requests of one connection that are handled at a time. Each copy also limits its own, by size.
 const CONCURRENT_REQUESTS: usize = 4096;
 
-/// A connection is replaced if a caller gives up after this long, and nothing at all has arrived meanwhile. TCP would
-/// take minutes to notice that the peer has lost power.
+/// A connection is replaced if a caller gives up, and nothing at all has arrived for this long since the first such call.
+/// TCP would take minutes to notice that the peer has lost power. One call need not wait that long: a lease's renewal
+/// gives up on a peer as soon as another has responded.
 const SILENCE: Duration = Duration::from_secs(1);
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
 
@@ -40,40 +44,48 @@ pub trait Connector: Send + Sync + 'static {
 
 /// Answers a peer's requests until the stream ends.
 pub async fn serve(host: &Host, stream: impl ByteStream, access: &Access) -> io::Result<()> {
-    let (responses, requests) = Framed::new(stream, Frames::new()).split();
-    let handled = requests.map_ok(|(id, request)| async move { Ok((id, host.handle(request, access).await)) });
-
-    handled.try_buffer_unordered(CONCURRENT_REQUESTS).forward(responses).await
+    answer_requests(host, Box::new(stream), access).await
 }
 
-type Slot = Arc<tokio::sync::Mutex<Option<Connection>>>;
+/// Boxed and not generic, so that it is compiled and optimized with this crate.
+fn answer_requests<'a>(
+    host: &'a Host,
+    stream: Box<dyn ByteStream>,
+    access: &'a Access,
+) -> BoxFuture<'a, io::Result<()>> {
+    let (responses, requests) = Framed::new(stream, Frames::new()).split();
+    let handled = requests.map_ok(move |(id, request)| async move { Ok((id, host.handle(request, access).await)) });
+
+    Box::pin(handled.try_buffer_unordered(CONCURRENT_REQUESTS).forward(responses))
+}
 
 /// Keeps one connection per node and lane, for all volumes.
 pub struct StreamTransport {
-    connector: Box<dyn Connector>,
-    connections: Mutex<BTreeMap<(String, Lane), Slot>>,
+    connector: Arc<dyn Connector>,
+    connections: Mutex<BTreeMap<(String, Lane), Connection>>,
 }
 
 impl StreamTransport {
     pub fn new(connector: impl Connector) -> Self {
-        Self { connector: Box::new(connector), connections: Mutex::default() }
+        Self { connector: Arc::new(connector), connections: Mutex::default() }
     }
 
-    async fn connection(&self, to: &Node, lane: Lane) -> io::Result<Connection> {
-        let slot = self.connections.lock().entry((to.name.clone(), lane)).or_default().clone();
-        let mut slot = slot.lock().await;
+    fn connection(&self, to: &Node, lane: Lane) -> Connection {
+        let start = || Connection::start(self.connector.clone(), to.clone());
+        let mut connections = self.connections.lock();
 
-        match &*slot {
-            Some(connection) if !connection.calls.closed.is_cancelled() => Ok(connection.clone()),
-            _ => Ok(slot.insert(Connection::start(self.connector.connect(to).await?)).clone()),
+        let connection = connections.entry((to.name.clone(), lane)).or_insert_with(start);
+        if connection.calls.closed.is_cancelled() {
+            *connection = start();
         }
+        connection.clone()
     }
 }
 
 #[async_trait::async_trait]
 impl Transport for StreamTransport {
     async fn call(&self, to: &Node, lane: Lane, request: Bytes) -> io::Result<Bytes> {
-        self.connection(to, lane).await?.call(request).await
+        self.connection(to, lane).call(request).await
     }
 }
 
@@ -94,6 +106,11 @@ struct CallState {
     waiting: BTreeMap<u64, oneshot::Sender<Bytes>>,
     last_id: u64,
     responses: u64,
+    connected_at: Option<Instant>,
+    /// When the first call began that was given up since the last response.
+    silent_since: Option<Instant>,
+    /// Why the connection has ended.
+    failure: Option<String>,
 }
 
 /// Removes a call when its caller returns or gives up.
@@ -108,38 +125,59 @@ impl Drop for CallGuard<'_> {
     fn drop(&mut self) {
         let mut state = self.calls.state.lock();
         state.waiting.remove(&self.id);
-        if state.responses == self.responses_before && self.started.elapsed() >= SILENCE {
+
+        let Some(connected_at) = state.connected_at.filter(|_| state.responses == self.responses_before) else {
+            return;
+        };
+        if state.silent_since.get_or_insert(self.started.max(connected_at)).elapsed() >= SILENCE {
             self.calls.closed.cancel();
         }
     }
 }
 
+impl Calls {
+    /// Connects, and then passes requests and responses until the connection ends.
+    async fn run(
+        &self,
+        connector: &dyn Connector,
+        node: &Node,
+        mut queue: mpsc::Receiver<(u64, Bytes)>,
+    ) -> io::Result<()> {
+        let stream = rt::timeout(CONNECT_TIMEOUT, connector.connect(node)).await.map_err(io::Error::other)??;
+        self.state.lock().connected_at = Some(Instant::now());
+
+        let (sink, responses) = Framed::new(stream, Frames::new()).split();
+        let send = futures::stream::poll_fn(|cx| queue.poll_recv(cx)).map(Ok).forward(sink);
+        let receive = responses.try_for_each(|(id, response)| {
+            let mut state = self.state.lock();
+            state.responses += 1;
+            state.silent_since = None;
+            if let Some(caller) = state.waiting.remove(&id) {
+                let _ = caller.send(response);
+            }
+            std::future::ready(Ok(()))
+        });
+
+        tokio::select! {
+            biased;
+            () = self.closed.cancelled() => Err(io::Error::new(io::ErrorKind::TimedOut, "the node is silent")),
+            ended = receive => ended,
+            ended = send => ended,
+        }
+    }
+}
+
 impl Connection {
-    fn start(stream: Box<dyn ByteStream>) -> Self {
-        let (requests, mut queue) = mpsc::channel(QUEUED_REQUESTS);
+    /// It connects on a task of its own. A caller that gives up early would otherwise abort every handshake.
+    fn start(connector: Arc<dyn Connector>, node: Node) -> Self {
+        let (requests, queue) = mpsc::channel(QUEUED_REQUESTS);
         let calls = Arc::<Calls>::default();
         let connection = Self { requests, calls: calls.clone() };
 
         rt::spawn(async move {
-            let (sink, responses) = Framed::new(stream, Frames::new()).split();
-            let send = futures::stream::poll_fn(|cx| queue.poll_recv(cx)).map(Ok).forward(sink);
-            let receive = responses.try_for_each(|(id, response)| {
-                let mut state = calls.state.lock();
-                state.responses += 1;
-                if let Some(caller) = state.waiting.remove(&id) {
-                    let _ = caller.send(response);
-                }
-                std::future::ready(Ok(()))
-            });
-
-            let ended = tokio::select! {
-                biased;
-                () = calls.closed.cancelled() => Ok(()),
-                ended = receive => ended,
-                ended = send => ended,
-            };
-            if let Err(error) = ended {
-                tracing::debug!(%error, "a connection to another node's volumes failed");
+            if let Err(error) = calls.run(&*connector, &node, queue).await {
+                tracing::debug!(%error, node = node.name, "a connection to another node's volumes failed");
+                calls.state.lock().failure = Some(error.to_string());
             }
             calls.closed.cancel();
         });
@@ -161,13 +199,15 @@ impl Connection {
             self.requests.send((guard.id, request)).await.ok()?;
             response.await.ok()
         };
-        let response = tokio::select! {
+        tokio::select! {
             biased;
-            response = exchange => response,
-            () = self.calls.closed.cancelled() => None,
-        };
-
-        response.ok_or_else(|| io::Error::new(io::ErrorKind::ConnectionAborted, "the connection was closed"))
+            Some(response) = exchange => Ok(response),
+            () = self.calls.closed.cancelled() => {
+                let failure = self.calls.state.lock().failure.clone();
+                let reason = failure.unwrap_or_else(|| "the connection was closed".into());
+                Err(io::Error::new(io::ErrorKind::ConnectionAborted, reason))
+            }
+        }
     }
 }
 

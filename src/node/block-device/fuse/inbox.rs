@@ -8,11 +8,13 @@
 
 use super::protocol::{HEADER_BYTES, Header, MAX_REQUEST_BYTES, Request};
 use bytes::Bytes;
+use nix::fcntl::{FallocateFlags, fallocate};
 use nix::sys::memfd::{MemFdCreateFlag, memfd_create};
 use raftsman_sys::SharedMemory;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
 
 pub(super) const PAGE_BYTES: usize = 4096;
@@ -24,6 +26,8 @@ const RECEIVE_PAGES: usize = MAX_REQUEST_BYTES.div_ceil(PAGE_BYTES);
 /// Bounds the writes that a volume has in the engine: four of the largest, or a full queue of small ones.
 const PAGES: usize = 4 * RECEIVE_PAGES;
 const MEMORY_BYTES: usize = (1 + PAGES) * PAGE_BYTES;
+/// What one request at a time needs.
+const IDLE_BYTES: usize = (1 + RECEIVE_PAGES) * PAGE_BYTES;
 
 const _: () = assert!(MARKS_OFFSET + PAGES <= PAGE_BYTES);
 
@@ -90,6 +94,24 @@ impl Inbox {
 
     pub(super) fn has_room(&self) -> bool {
         self.free_slot().is_some()
+    }
+
+    /// Whether there is no request, but a deep queue has left memory behind.
+    pub(super) fn can_shrink(&self) -> bool {
+        self.occupied.is_empty() && self.prefaulted_bytes > IDLE_BYTES
+    }
+
+    /// Frees that memory of the inbox's `file`.
+    pub(super) fn shrink(&mut self, file: &File) {
+        if !self.can_shrink() {
+            return;
+        }
+        self.prefaulted_bytes = IDLE_BYTES;
+
+        let flags = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
+        if let Err(error) = fallocate(file.as_raw_fd(), flags, IDLE_BYTES as i64, (MEMORY_BYTES - IDLE_BYTES) as i64) {
+            tracing::warn!(%error, "failed to free the request buffer of an idle volume");
+        }
     }
 
     /// The lowest place that can take any request.
@@ -212,6 +234,23 @@ mod tests {
         inbox.receive(&File::open("/dev/null").unwrap()).unwrap_err();
 
         assert!(Inbox::open(&memory).unwrap().recover(|_| Ok(true)).unwrap().is_empty());
+    }
+
+    #[test]
+    fn only_an_empty_inbox_frees_its_memory() {
+        let memory = create_memory().unwrap();
+        let mut inbox = Inbox::open(&memory).unwrap();
+        let used_bytes = || std::os::unix::fs::MetadataExt::blocks(&memory.metadata().unwrap()) as usize * 512;
+        let slots = [2, 4, 6].map(|unique| receive(&mut inbox, &write_request(unique, 0, &vec![1; MAX_IO_BYTES])).0);
+
+        for slot in slots {
+            inbox.shrink(&memory);
+            assert!(used_bytes() > 3 * MAX_IO_BYTES);
+            inbox.release(slot);
+        }
+
+        inbox.shrink(&memory);
+        assert!(used_bytes() <= IDLE_BYTES, "{} bytes", used_bytes());
     }
 
     #[test]

@@ -18,7 +18,11 @@ use protocol::Request;
 use std::fs::{File, TryLockError};
 use std::io::{self, IoSlice, Write as _};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::io::Interest;
+
+/// A volume that has had no request for this long frees the memory of its last deep queue.
+const IDLE_DELAY: Duration = Duration::from_secs(2);
 
 /// Why a server has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,14 +72,15 @@ impl Server {
         let Self { volume, connection, inbox, keeper, lock: _lock } = self;
 
         tokio::select! {
-            end = answer_requests(&connection.fuse, inbox, store) => end.context("serve", volume.directory()),
+            end = answer_requests(&connection, inbox, store) => end.context("serve", volume.directory()),
             never = keeper.supervise(keeper_command, &connection) => match never {},
         }
     }
 }
 
 /// All requests run in this one task. Another task or thread would add a wake-up to the latency of each synced write.
-async fn answer_requests(fuse: &File, mut inbox: Inbox, store: &impl BlockStore) -> io::Result<ServeEnd> {
+async fn answer_requests(connection: &Connection, mut inbox: Inbox, store: &impl BlockStore) -> io::Result<ServeEnd> {
+    let fuse = &connection.fuse;
     let readiness = raftsman_sys::register(fuse.try_clone()?, Interest::READABLE | Interest::ERROR)?;
     let handler = Handler::new(store);
 
@@ -115,6 +120,7 @@ async fn answer_requests(fuse: &File, mut inbox: Inbox, store: &impl BlockStore)
                     },
                 }
             }
+            () = tokio::time::sleep(IDLE_DELAY), if inbox.can_shrink() => inbox.shrink(&connection.inbox),
         }
 
         // A store that never waits would otherwise starve the runtime's other tasks.

@@ -1,9 +1,10 @@
 //! openraft's `RaftStateMachine` on top of the [`Machine`].
 
 use super::Machine;
+use crate::group::Outcome;
 use crate::types::{LogId, Membership, RaftSnapshot, SnapshotData, SnapshotMeta, TypeConfig};
 use futures::{Stream, TryStreamExt};
-use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use openraft::{OptionalSend, RaftSnapshotBuilder};
 use raftsman_raft::log::LogReader;
 use std::io;
@@ -13,6 +14,14 @@ use std::sync::Arc;
 pub(crate) struct StateMachine {
     pub(crate) machine: Arc<Machine>,
     pub(crate) log: LogReader,
+}
+
+fn respond(responders: Vec<Option<ApplyResponder<TypeConfig>>>, outcomes: Vec<Outcome>) {
+    for (responder, outcome) in responders.into_iter().zip(outcomes) {
+        if let Some(responder) = responder {
+            responder.send(outcome);
+        }
+    }
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
@@ -28,20 +37,21 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     where
         S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
-        let (entries, responders): (Vec<_>, Vec<_>) = entries.try_collect().await?;
+        let (entries, mut responders): (Vec<_>, Vec<_>) = entries.try_collect().await?;
         let Some(last) = entries.last().map(|entry| entry.log_id.index()) else { return Ok(()) };
 
         // openraft applies what a quorum has, even if this copy's own write is still under way.
         self.log.wait_until(|log| log.is_durable(last)).await?;
 
-        let apply = move |machine: &Machine| entries.iter().map(|entry| machine.apply(entry)).collect();
-        let outcomes: Vec<_> = self.machine.run(apply).await.map_err(io::Error::other)?;
-        for (responder, outcome) in responders.into_iter().zip(outcomes) {
-            if let Some(responder) = responder {
-                responder.send(outcome);
-            }
+        // The log has made a write durable, so its caller need not wait for the image and two switches of thread.
+        if responders.iter().any(Option::is_some)
+            && let Some(outcomes) = self.machine.predict_writes(&entries)
+        {
+            respond(std::mem::take(&mut responders), outcomes);
         }
 
+        let apply = move |machine: &Machine| entries.iter().map(|entry| machine.apply(entry)).collect();
+        respond(responders, self.machine.run(apply).await.map_err(io::Error::other)?);
         Ok(())
     }
 

@@ -4,26 +4,53 @@ use super::{Machine, State};
 use crate::device::BLOCK_SIZE;
 use crate::group::Group;
 use crate::image::Extent;
-use crate::protocol::Piece;
+use crate::protocol::{Piece, Started};
 use crate::types::LogId;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// Records the blocks that entries change, until it is dropped.
 pub(crate) struct Changes {
     chunk_blocks: u64,
     /// For each chunk, one bit per block.
     masks: Mutex<BTreeMap<u64, u64>>,
+    /// The blocks in `masks`, counted once for each change.
+    written_blocks: AtomicU64,
     /// A transfer has changed the image, which is not recorded.
     is_incomplete: AtomicBool,
 }
 
+/// The blocks that changed up to a state.
+pub(crate) struct ChangeSet {
+    chunk_blocks: u64,
+    masks: BTreeMap<u64, u64>,
+    pub(crate) group: Group,
+}
+
+impl ChangeSet {
+    pub(crate) fn bytes(&self) -> u64 {
+        self.masks.values().map(|mask| u64::from(mask.count_ones()) * BLOCK_SIZE).sum()
+    }
+
+    /// Each is within one chunk.
+    pub(crate) fn runs(&self) -> impl Iterator<Item = Range<u64>> + Send {
+        self.masks.iter().flat_map(|(chunk, mask)| runs(chunk * self.chunk_blocks, *mask))
+    }
+}
+
 impl Changes {
+    /// How much was written since the changes were last taken.
+    pub(crate) fn written_bytes(&self) -> u64 {
+        self.written_blocks.load(Ordering::Relaxed) * BLOCK_SIZE
+    }
+
     pub(super) fn record(&self, blocks: &Range<u64>) {
+        self.written_blocks.fetch_add(blocks.end - blocks.start, Ordering::Relaxed);
+
         let mut masks = self.masks.lock();
         for block in blocks.clone() {
             *masks.entry(block / self.chunk_blocks).or_default() |= 1 << (block % self.chunk_blocks);
@@ -61,6 +88,7 @@ impl Machine {
         let changes = Arc::new(Changes {
             chunk_blocks: self.image.chunk_blocks,
             masks: Mutex::default(),
+            written_blocks: AtomicU64::new(0),
             is_incomplete: AtomicBool::new(false),
         });
         state.trackers.retain(|tracker| tracker.strong_count() > 0);
@@ -69,27 +97,21 @@ impl Machine {
         Ok((changes, self.view().group.clone()))
     }
 
-    /// Takes the changes so far, as runs within chunks, and returns the state to which they lead.
-    pub(crate) fn take_changes(
-        &self,
-        changes: &Changes,
-    ) -> io::Result<(impl Iterator<Item = Range<u64>> + Send + use<>, Group)> {
+    pub(crate) fn take_changes(&self, changes: &Changes) -> io::Result<ChangeSet> {
         let _state = self.shared()?;
-        let chunk_blocks = changes.chunk_blocks;
         let masks = std::mem::take(&mut *changes.masks.lock());
+        changes.written_blocks.store(0, Ordering::Relaxed);
 
-        Ok((
-            masks.into_iter().flat_map(move |(chunk, mask)| runs(chunk * chunk_blocks, mask)),
-            self.view().group.clone(),
-        ))
+        Ok(ChangeSet { chunk_blocks: changes.chunk_blocks, masks, group: self.view().group.clone() })
     }
 
-    /// Those of the chunks that have changed after an index.
-    pub(crate) fn changed_chunks(&self, chunks: Range<u64>, after: u64) -> io::Result<Vec<u64>> {
+    /// Those of the chunks of which a transfer's receiver lacks a change.
+    pub(crate) fn changed_chunks(&self, chunks: Range<u64>, receiver: &Started) -> io::Result<Vec<u64>> {
         let state = self.shared()?;
         let versions = self.versions(&state, chunks.clone())?;
 
-        Ok(chunks.zip(versions).filter(|(_, version)| *version > after).map(|(chunk, _)| chunk).collect())
+        let changed = chunks.zip(versions).filter(|(chunk, version)| *version > receiver.known_index(*chunk));
+        Ok(changed.map(|(chunk, _)| chunk).collect())
     }
 
     fn versions(&self, state: &State, chunks: Range<u64>) -> io::Result<Vec<u64>> {
@@ -131,10 +153,8 @@ impl Machine {
 
         self.or_fail(self.image.store(block))?;
         // The repair is in no log, so the next checkpoint has to sync it.
-        self.update_view(|view| {
-            view.repaired_blocks += 1;
-            view.unsynced_bytes += BLOCK_SIZE;
-        });
+        self.update_view(|view| view.unsynced_bytes += BLOCK_SIZE);
+        self.counters.lock().repaired_blocks += 1;
         Ok(())
     }
 }

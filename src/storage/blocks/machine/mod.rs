@@ -13,12 +13,14 @@ pub(crate) use aside::Aside;
 pub(crate) use changes::Changes;
 pub(crate) use receive::Installation;
 
+use crate::counters::Counters;
 use crate::device::BLOCK_SIZE;
 use crate::error::Error;
 use crate::group::{Group, Operation, Outcome};
 use crate::image::{Checksum, Extent, Image};
-use crate::meta::{Horizon, Meta};
-use crate::protocol::Progress;
+use crate::meta::{Horizon, Meta, MetaFile};
+use crate::options::LogBudget;
+use crate::protocol::{Cursor, Progress};
 use crate::types::{Entry, LogId, Membership, SnapshotMeta};
 use bytes::Bytes;
 use openraft::EntryPayload;
@@ -44,8 +46,8 @@ pub(crate) struct View {
     pub(crate) horizon: Horizon,
     /// The newest epoch that is known to have ended, from the log or from a peer.
     pub(crate) ended_epoch: u64,
-    /// The attachment that may use the image.
-    pub(crate) mount: Option<Mount>,
+    /// The epoch of the attachment that may use the image.
+    pub(crate) mount: Option<u64>,
     /// When the membership last changed, or the copy was opened.
     pub(crate) reconfigured_at: Instant,
     pub(crate) checkpoint: SnapshotMeta,
@@ -54,14 +56,6 @@ pub(crate) struct View {
     /// The log is being purged up to this entry.
     pub(crate) purge_floor: Option<LogId>,
     pub(crate) rebuild: Option<Progress>,
-    pub(crate) repaired_blocks: u64,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Mount {
-    pub(crate) epoch: u64,
-    /// Tells the attachment from an earlier one of the same epoch that a transfer has ended.
-    pub(crate) token: u64,
 }
 
 impl View {
@@ -69,10 +63,14 @@ impl View {
         self.horizon.is_reached(self.group.applied)
     }
 
+    fn may_read(&self, epoch: u64) -> bool {
+        self.mount == Some(epoch) && self.is_settled()
+    }
+
     /// Notes that attachments up to this epoch are revoked, and fences ours if it is one of them.
     pub(crate) fn end_epoch(&mut self, epoch: u64) {
         self.ended_epoch = self.ended_epoch.max(epoch);
-        self.mount = self.mount.filter(|mount| mount.epoch > self.ended_epoch);
+        self.mount = self.mount.filter(|mount| *mount > self.ended_epoch);
     }
 }
 
@@ -81,12 +79,14 @@ struct State {
     /// Versions of chunks that are newer than those in the file.
     versions: BTreeMap<u64, u64>,
     transfer: Option<receive::Transfer>,
+    /// As in the record, whose lock may be held for a whole sync.
+    cursor: Cursor,
     trackers: Vec<Weak<Changes>>,
     aside: Weak<Aside>,
     digests: VecDeque<(LogId, Digest)>,
 }
 
-/// The first failed read, write or sync raises the alarm. After that nothing touches the disk again: only reopening the
+/// The first failed write, sync or read of checksums raises the alarm. After that nothing touches the disk again: only reopening the
 /// copy, which replays the log, makes the image's contents known.
 pub(crate) struct Machine {
     files: Arc<dyn Files>,
@@ -94,6 +94,9 @@ pub(crate) struct Machine {
     state: RwLock<State>,
     /// Locked after `state`. It is also held during every sync, because the kernel reports a failure to only one caller.
     meta: Mutex<Meta>,
+    meta_file: MetaFile,
+    pub(crate) log_budget: LogBudget,
+    pub(crate) counters: Mutex<Counters>,
     view: watch::Sender<View>,
     pub(crate) alarm: Alarm,
     closed: watch::Sender<bool>,
@@ -102,7 +105,14 @@ pub(crate) struct Machine {
 
 impl Machine {
     /// Any entry up to `last` may have been applied, wholly or partly, before the previous process ended.
-    pub(crate) fn new(files: Arc<dyn Files>, lock: Lock, image: Image, meta: Meta, last: Option<LogId>) -> Self {
+    pub(crate) fn new(
+        files: Arc<dyn Files>,
+        lock: Lock,
+        image: Image,
+        meta_file: MetaFile,
+        meta: Meta,
+        last: Option<LogId>,
+    ) -> Self {
         let view = View {
             group: meta.group.clone(),
             horizon: Horizon { entry: meta.horizon.entry.max(last), ..meta.horizon },
@@ -113,14 +123,16 @@ impl Machine {
             unsynced_bytes: 0,
             purge_floor: None,
             rebuild: None,
-            repaired_blocks: 0,
         };
 
         Self {
             files,
             image,
-            state: RwLock::default(),
+            state: RwLock::new(State { cursor: meta.cursor, ..State::default() }),
+            log_budget: meta.log,
             meta: Mutex::new(meta),
+            meta_file,
+            counters: Mutex::default(),
             view: watch::Sender::new(view),
             alarm: Alarm::new(),
             closed: watch::Sender::new(false),
@@ -206,7 +218,7 @@ impl Machine {
         self.check_running()?;
 
         update(&mut meta);
-        self.or_fail(meta.store(&*self.files))
+        self.or_fail(self.meta_file.store(&meta))
     }
 
     /// Records something that relies on the image's contents so far.
@@ -221,6 +233,18 @@ impl Machine {
         self.or_fail(self.image.sync())
     }
 
+    /// The outcomes of the next entries, if all are writes that will be accepted.
+    pub(crate) fn predict_writes(&self, entries: &[Entry]) -> Option<Vec<Outcome>> {
+        let view = self.view();
+        let predict = |entry: &Entry| {
+            let EntryPayload::Normal(command) = &entry.payload else { return None };
+            let (Operation::Write { epoch, blocks }, _) = Operation::decode(command).ok()? else { return None };
+            view.group.accepts_write(epoch, &blocks).then(|| view.group.outcome(entry.log_id, true))
+        };
+
+        entries.iter().map(predict).collect()
+    }
+
     /// The entry must be in the local durable log.
     pub(crate) fn apply(&self, entry: &Entry) -> io::Result<Outcome> {
         let mut state = self.exclusive()?;
@@ -230,6 +254,7 @@ impl Machine {
     fn apply_locked(&self, state: &mut State, entry: &Entry) -> io::Result<Outcome> {
         // The entry may overwrite what a chunk has brought.
         state.transfer = None;
+        self.reset_cursor(state)?;
 
         let log_id = entry.log_id;
         let (operation, data) = match &entry.payload {
@@ -248,7 +273,7 @@ impl Machine {
             view.unsynced_bytes += BLOCK_SIZE + data.len() as u64;
             view.rebuild = None;
 
-            Outcome { log_id, accepted, epoch: view.group.epoch, holder: view.group.holder.clone() }
+            view.group.outcome(log_id, accepted)
         });
 
         match operation {
@@ -304,14 +329,24 @@ impl Machine {
         self.sync_then_update_meta(|meta| meta.capacity = size)
     }
 
-    /// Returns `None` if the attachment has ended.
-    pub(crate) fn read_mounted(&self, mount: Mount, blocks: Range<u64>) -> io::Result<Option<Extent>> {
+    /// Returns `None` if the attachment has ended, or a transfer may have brought a successor's blocks.
+    pub(crate) fn read_mounted(&self, epoch: u64, blocks: Range<u64>) -> io::Result<Option<Extent>> {
         let _state = self.shared()?;
-        if self.view().mount != Some(mount) {
+        if !self.view().may_read(epoch) {
             return Ok(None);
         }
 
         self.or_fail(self.image.read(blocks)).map(Some)
+    }
+
+    /// Like [`Machine::read_mounted`], but also returns `None` instead of blocking.
+    pub(crate) fn try_read_mounted(&self, epoch: u64, blocks: Range<u64>) -> Option<Extent> {
+        let _state = self.state.try_read()?;
+        if self.check_running().is_err() || !self.view().may_read(epoch) {
+            return None;
+        }
+
+        self.image.try_read(blocks)
     }
 
     /// The first half of a checkpoint: returns a state that the image's files hold, though not yet durably.

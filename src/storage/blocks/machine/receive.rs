@@ -2,19 +2,18 @@
 //!
 //! An interrupted transfer leaves blocks of several committed states. That is harmless: the copy is unsettled, and both
 //! the log and the next transfer bring every block that has changed since its applied index.
+//!
+//! Each sync records a [`Cursor`], from which the next transfer resumes, whoever sends it. That holds only while nothing
+//! older overwrites those chunks, so an entry or a sender that has applied less resets it first.
 
 use super::{Machine, State, snapshot_meta};
-use crate::device::BLOCK_SIZE;
 use crate::group::Group;
 use crate::image::{Checksum, Extent};
-use crate::protocol::{Piece, Pieces, Started};
+use crate::protocol::{Cursor, Offer, Piece, Pieces, Started};
 use crate::types::{LogId, Vote};
 use raftsman_raft::log::LogReader;
 use raftsman_raft::rt::{self, Instant};
 use std::io;
-
-/// The image is synced after this much, so that the last sync is short.
-const SYNC_BYTES: u64 = 32 << 20;
 
 pub(super) struct Transfer {
     token: u64,
@@ -41,7 +40,8 @@ impl State {
 
 impl Machine {
     /// Replaces any other transfer. Returns `None` if the sender is no longer this copy's leader.
-    pub(crate) fn begin_transfer(&self, log: &LogReader, vote: Vote, needed: LogId) -> io::Result<Option<Started>> {
+    pub(crate) fn begin_transfer(&self, log: &LogReader, offer: &Offer) -> io::Result<Option<Started>> {
+        let Offer { vote, needed, .. } = *offer;
         let mut state = self.exclusive()?;
         if log.vote() != Some(vote) {
             return Ok(None);
@@ -55,13 +55,24 @@ impl Machine {
             state.trackers.iter().filter_map(|tracker| tracker.upgrade()).for_each(|tracker| tracker.interrupt());
             state.aside.upgrade().inspect(|aside| aside.interrupt());
 
+            if offer.applied < state.cursor.index {
+                self.reset_cursor(&mut state)?;
+            }
             self.write_versions(&mut state)?;
             self.update_meta(|meta| meta.horizon.begin_transfer(term))?;
         }
 
         let token = rt::random();
         state.transfer = Some(Transfer { token, vote, takes_pieces, unsynced_bytes: 0 });
-        Ok(Some(Started { token, applied }))
+        Ok(Some(Started { token, applied, cursor: state.cursor }))
+    }
+
+    pub(super) fn reset_cursor(&self, state: &mut State) -> io::Result<()> {
+        if std::mem::take(&mut state.cursor) == Cursor::default() {
+            return Ok(());
+        }
+
+        self.update_meta(|meta| meta.cursor = Cursor::default())
     }
 
     /// Returns whether the transfer is still in progress. The pieces must be well-formed.
@@ -71,18 +82,18 @@ impl Machine {
             return Ok(false);
         };
 
-        transfer.unsynced_bytes +=
-            pieces.pieces.iter().map(|piece| BLOCK_SIZE + piece.extent.data.len() as u64).sum::<u64>();
-        if transfer.unsynced_bytes > SYNC_BYTES {
+        transfer.unsynced_bytes += pieces.cost();
+        if transfer.unsynced_bytes > self.log_budget.sync_bytes() {
             transfer.unsynced_bytes = 0;
-            self.sync()?;
+
+            // A resumed transfer begins at the first chunk again, for what has changed since.
+            let cursor = if pieces.cursor.chunks >= state.cursor.chunks { pieces.cursor } else { state.cursor };
+            self.sync_then_update_meta(|meta| meta.cursor = cursor)?;
+            state.cursor = cursor;
         }
 
-        // Not at the transfer's start: a holder that has missed only a scrub's entries gets no pieces, and may go on.
-        self.update_view(|view| {
-            view.mount = None;
-            view.rebuild = Some(pieces.progress);
-        });
+        self.update_view(|view| view.rebuild = Some(pieces.progress));
+        self.counters.lock().rebuild_received_bytes += pieces.cost();
 
         self.or_fail(self.grow(&mut state, pieces.size))?;
         self.or_fail(pieces.pieces.iter().try_for_each(|piece| self.store_piece(piece)))?;
@@ -136,7 +147,9 @@ impl Machine {
             meta.group = group.clone();
             meta.is_transferred = true;
             meta.horizon.end_transfer(last);
+            meta.cursor = Cursor::default();
         })?;
+        state.cursor = Cursor::default();
 
         self.update_view(|view| {
             view.end_epoch(group.ended_epoch());
@@ -154,7 +167,8 @@ impl Machine {
 /// Whether our block is what the sender's was before its data or its checksum was damaged.
 fn is_intact_twin(own: &Extent, damaged: &Extent) -> bool {
     let is_same = match damaged.checksums[0] {
-        Checksum::Invalid => own.data == damaged.data,
+        // Equal data proves nothing: a discard changes only the record, and leaves the old data in the file.
+        Checksum::Invalid(record) => own.data == damaged.data && own.checksums[0].shares_a_half(own.first, record),
         checksum => own.checksums[0] == checksum,
     };
 

@@ -38,7 +38,7 @@ impl Core {
     }
 
     fn log_budget(&self) -> u64 {
-        self.options().log_bytes(self.size())
+        self.machine.log_budget.bytes
     }
 
     async fn compact_forever(&self) -> Result<Infallible, Error> {
@@ -63,7 +63,7 @@ impl Core {
     async fn checkpoint_due(&self) {
         self.machine.wait_for(|view| view.unsynced_bytes > 0).await;
 
-        let threshold = self.log_budget() / 4;
+        let threshold = self.machine.log_budget.sync_bytes();
         let due = self.machine.wait_for(|view| view.unsynced_bytes >= threshold);
         let _ = rt::timeout(self.options().operation_timeout(), due).await;
     }

@@ -9,6 +9,7 @@ use crate::group::{Operation, Outcome};
 use crate::protocol::{Probe, Request};
 use crate::types::{MemberId, Membership, Vote, is_quorum, is_voter, term_of};
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use raftsman_raft::rt::{self, Instant};
@@ -18,6 +19,9 @@ use std::time::Duration;
 
 /// A request may go to a copy with a longer log, and from there to a leader that the first cannot reach.
 const MAX_HOPS: u8 = 2;
+
+/// Yields `None` if it should be repeated. Boxed, so that it is compiled once and not into each operation.
+type Attempt<'a, T> = BoxFuture<'a, Result<Option<T>, Error>>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Goal {
@@ -68,6 +72,7 @@ fn plan(own: MemberId, goal: Goal, membership: &Membership, probes: &BTreeMap<Me
 impl Core {
     pub(super) fn probe(&self) -> Probe {
         let is_leader = self.leading_vote().is_some();
+        let repaired_blocks = self.machine.counters.lock().repaired_blocks;
         let view = self.machine.view();
 
         Probe {
@@ -78,7 +83,7 @@ impl Core {
             is_settled: view.is_settled(),
             ended_epoch: view.ended_epoch,
             rebuild: view.rebuild,
-            repaired_blocks: view.repaired_blocks,
+            repaired_blocks,
         }
     }
 
@@ -161,58 +166,58 @@ impl Core {
     }
 
     /// One attempt to commit through whichever copy leads.
-    pub(super) async fn try_commit(
-        &self,
-        operation: &Operation,
-        hops: u8,
-        round: u32,
-    ) -> Result<Option<Outcome>, Error> {
-        self.prod().await;
-        let membership = self.membership();
+    pub(super) fn try_commit<'a>(&'a self, operation: &'a Operation, hops: u8, round: u32) -> Attempt<'a, Outcome> {
+        Box::pin(async move {
+            self.prod().await;
+            let membership = self.membership();
 
-        match plan(self.peers.id.member, Goal::AnyLeader, &membership, &self.survey(&membership).await) {
-            Step::Propose => {}
-            Step::Campaign => self.campaign(round).await?,
-            Step::Ask(member) if hops > 0 => {
-                let request = Request::Propose { operation: operation.clone(), hops: hops.min(MAX_HOPS) - 1, round };
-                return Ok(self.forward(member, &membership, request).await);
+            match plan(self.peers.id.member, Goal::AnyLeader, &membership, &self.survey(&membership).await) {
+                Step::Propose => {}
+                Step::Campaign => self.campaign(round).await?,
+                Step::Ask(member) if hops > 0 => {
+                    let request =
+                        Request::Propose { operation: operation.clone(), hops: hops.min(MAX_HOPS) - 1, round };
+                    return Ok(self.forward(member, &membership, request).await);
+                }
+                Step::Ask(_) | Step::Wait => return Ok(None),
             }
-            Step::Ask(_) | Step::Wait => return Ok(None),
-        }
 
-        self.propose(operation).await
+            self.propose(operation).await
+        })
     }
 
     /// One attempt to commit as the leader. It fails if it is made for an attachment that is known to have ended, so
     /// that a deposed writer does not disturb its successor.
-    pub(crate) async fn try_lead(
-        &self,
-        operation: &Operation,
+    pub(crate) fn try_lead<'a>(
+        &'a self,
+        operation: &'a Operation,
         epoch: Option<u64>,
         round: u32,
-    ) -> Result<Option<(Vote, Outcome)>, Error> {
-        self.prod().await;
-        let membership = self.membership();
-        let probes = self.survey(&membership).await;
-        if let Some(ended) = epoch.filter(|epoch| *epoch <= self.machine.view().ended_epoch) {
-            return Err(Error::Revoked(ended));
-        }
-
-        match plan(self.peers.id.member, Goal::Lead, &membership, &probes) {
-            Step::Propose => {}
-            Step::Campaign => self.campaign(round).await?,
-            // A shorter log cannot win. The other copy leads for now, and so brings this one up to date.
-            Step::Ask(member) => {
-                let request = Request::Propose { operation: Operation::Barrier, hops: MAX_HOPS - 1, round };
-                self.forward(member, &membership, request).await;
-                return Ok(None);
+    ) -> Attempt<'a, (Vote, Outcome)> {
+        Box::pin(async move {
+            self.prod().await;
+            let membership = self.membership();
+            let probes = self.survey(&membership).await;
+            if let Some(ended) = epoch.filter(|epoch| *epoch <= self.machine.view().ended_epoch) {
+                return Err(Error::Revoked(ended));
             }
-            Step::Wait => return Ok(None),
-        }
 
-        let Some(vote) = self.leading_vote() else { return Ok(None) };
-        let outcome = self.propose(operation).await?;
-        Ok(outcome.filter(|outcome| term_of(&outcome.log_id) == vote.leader_id.term).map(|outcome| (vote, outcome)))
+            match plan(self.peers.id.member, Goal::Lead, &membership, &probes) {
+                Step::Propose => {}
+                Step::Campaign => self.campaign(round).await?,
+                // A shorter log cannot win. The other copy leads for now, and so brings this one up to date.
+                Step::Ask(member) => {
+                    let request = Request::Propose { operation: Operation::Barrier, hops: MAX_HOPS - 1, round };
+                    self.forward(member, &membership, request).await;
+                    return Ok(None);
+                }
+                Step::Wait => return Ok(None),
+            }
+
+            let Some(vote) = self.leading_vote() else { return Ok(None) };
+            let outcome = self.propose(operation).await?;
+            Ok(outcome.filter(|outcome| term_of(&outcome.log_id) == vote.leader_id.term).map(|outcome| (vote, outcome)))
+        })
     }
 
     /// Repeats an attempt until it succeeds, or the operation's time is up.

@@ -32,7 +32,7 @@ impl Replica {
     }
 
     pub(crate) fn mounted_epoch(&self) -> Option<u64> {
-        self.core.machine.view().mount.map(|mount| mount.epoch).filter(|_| self.is_running())
+        self.core.machine.view().mount.filter(|_| self.is_running())
     }
 
     pub(crate) fn end_epoch(&self, epoch: u64) {

@@ -19,6 +19,7 @@ pub use scrub::ScrubReport;
 pub use snapshot::Snapshot;
 pub use status::{CopyStatus, Health, Status};
 
+use crate::counters::Counters;
 use crate::error::Error;
 use crate::group::Operation;
 use crate::machine::{Machine, StateMachine};
@@ -59,6 +60,8 @@ pub(crate) struct Core {
     compact: Notify,
     /// When this copy last renewed a lease, or was opened.
     last_grant: Mutex<Instant>,
+    /// Keeps appends in order while they wait for space in the log.
+    append_queue: tokio::sync::Mutex<()>,
     /// Shared by appends, and held alone while a transfer is installed.
     append_gate: RwLock<()>,
     /// Keeps a change of the membership from following a revocation in the log.
@@ -72,7 +75,7 @@ impl Replica {
         let machine = Arc::new(machine);
         let meta = machine.meta();
 
-        let cache_bytes = 2 * options.in_flight_bytes(meta.capacity).min(options.log_bytes(meta.capacity) / 8);
+        let cache_bytes = meta.log.cache_bytes();
         let (log_storage, log_writer) =
             LogStorage::<TypeConfig>::start(log, cache_bytes as usize, &storage.runner, &machine.alarm)
                 .map_err(Error::Io)?;
@@ -99,6 +102,7 @@ impl Replica {
             log_writer: Mutex::new(Some(log_writer)),
             compact: Notify::new(),
             last_grant: Mutex::new(Instant::now()),
+            append_queue: tokio::sync::Mutex::new(()),
             append_gate: RwLock::new(()),
             reconfiguring: tokio::sync::Mutex::new(()),
             request_budget: Semaphore::new(REQUEST_BYTES),
@@ -136,6 +140,10 @@ impl Replica {
 
     pub fn is_running(&self) -> bool {
         self.core.machine.check_running().is_ok()
+    }
+
+    pub fn counters(&self) -> Counters {
+        *self.core.machine.counters.lock()
     }
 
     /// Waits until the copy has failed or was closed, and returns the reason.

@@ -71,7 +71,7 @@ impl Core {
                 Repair::Lost if round > 0 => return Err(IoError::Damaged { offset: block * BLOCK_SIZE }),
                 Repair::Lost | Repair::Unavailable => {
                     // Copies that have restarted settle only with the next entry.
-                    let _ = Box::pin(self.try_commit(&crate::group::Operation::Barrier, 1, round)).await;
+                    let _ = self.try_commit(&crate::group::Operation::Barrier, 1, round).await;
                     self.pause(round).await;
                     break;
                 }

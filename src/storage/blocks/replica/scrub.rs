@@ -11,6 +11,7 @@ use crate::machine::Digest;
 use crate::protocol::Request;
 use crate::types::{LogId, MemberId, Membership, is_quorum, is_voter};
 use futures::StreamExt;
+use raftsman_raft::rt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
@@ -119,7 +120,7 @@ impl Core {
             }
         }
 
-        self.peers.environment.throttle.spend((stored + 1) * BLOCK_SIZE).await;
+        rt::sleep(self.peers.environment.throttle.book((stored + 1) * BLOCK_SIZE)).await;
         Ok(())
     }
 

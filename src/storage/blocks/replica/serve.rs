@@ -7,13 +7,14 @@ use crate::error::Error;
 use crate::group::{Group, Operation};
 use crate::machine::{Installation, snapshot_meta};
 use crate::options::validate_size;
-use crate::protocol::{Pieces, Request, Started, success};
+use crate::protocol::{Offer, Pieces, Request, Started, success};
 use crate::types::{LogId, RaftSnapshot, TypeConfig, Vote};
 use bytes::Bytes;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use raftsman_raft::rt;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 fn transfer_ended() -> Error {
     Error::Refused("the transfer has ended".into())
@@ -38,11 +39,9 @@ impl Core {
                 if matches!(operation, Operation::Write { .. } | Operation::Discard { .. } | Operation::Attach { .. }) {
                     return Err(Error::Refused("only the leader's own attachment may do that".into()));
                 }
-                success(&Box::pin(self.try_commit(&operation, hops, round)).await?)
+                success(&self.try_commit(&operation, hops, round).await?)
             }
-            Request::BeginTransfer { vote, needed, chunk_blocks } => {
-                success(&self.begin_transfer(vote, needed, chunk_blocks).await?)
-            }
+            Request::BeginTransfer(offer) => success(&self.begin_transfer(offer).await?),
             Request::Pieces(pieces) => success(&self.receive(pieces).await?),
             Request::EndTransfer { token, last, group } => {
                 // On its own task, because the gate must stay closed even if the sender goes away.
@@ -78,22 +77,23 @@ impl Core {
         &self,
         request: AppendEntriesRequest<TypeConfig>,
     ) -> Result<AppendEntriesResponse<TypeConfig>, Error> {
+        // Appends wait in line, because one that overtakes another is refused, and its leader then backs off.
+        let admit = async {
+            let _turn = self.append_queue.lock().await;
+            if !request.entries.is_empty() {
+                self.wait_for_log_space().await;
+            }
+        };
         // Only a delay: entries that fill the log may need this very request to be committed.
-        if !request.entries.is_empty() {
-            let _ = rt::timeout(self.options().timeout / 2, self.wait_for_log_space()).await;
-        }
+        let _ = rt::timeout(self.options().timeout / 2, admit).await;
 
         let _gate = self.append_gate.read().await;
         self.raft.append_entries(request).await.map_err(Error::stopped)
     }
 
-    async fn begin_transfer(
-        &self,
-        vote: Vote,
-        needed: LogId,
-        chunk_blocks: u64,
-    ) -> Result<Result<Started, Vote>, Error> {
-        if chunk_blocks != self.machine.chunk_blocks() {
+    async fn begin_transfer(&self, offer: Offer) -> Result<Result<Started, Vote>, Error> {
+        let vote = offer.vote;
+        if offer.chunk_blocks != self.machine.chunk_blocks() {
             return Err(Error::Refused("the copies have chunks of different sizes".into()));
         }
 
@@ -107,7 +107,7 @@ impl Core {
         self.drain().await?;
 
         let log = self.log.clone();
-        let started = self.machine.run(move |machine| machine.begin_transfer(&log, vote, needed)).await?;
+        let started = self.machine.run(move |machine| machine.begin_transfer(&log, &offer)).await?;
         started.map(Ok).ok_or_else(transfer_ended)
     }
 
@@ -119,13 +119,18 @@ impl Core {
         Ok(())
     }
 
-    async fn receive(&self, pieces: Pieces) -> Result<(), Error> {
+    /// Returns how long the sender must pause.
+    async fn receive(&self, pieces: Pieces) -> Result<Duration, Error> {
         if !pieces.is_well_formed() {
             return Err(Error::Refused("malformed blocks".into()));
         }
 
+        let throttle = &self.peers.environment.throttle;
+        let pause = if pieces.is_throttled { throttle.book(pieces.cost()) } else { Duration::ZERO };
+
         let log = self.log.clone();
-        self.machine.run(move |machine| machine.receive(&log, &pieces)).await?.then_some(()).ok_or_else(transfer_ended)
+        let is_stored = self.machine.run(move |machine| machine.receive(&log, &pieces)).await?;
+        is_stored.then_some(pause).ok_or_else(transfer_ended)
     }
 
     async fn end_transfer(&self, token: u64, last: LogId, group: Option<Group>) -> Result<Vote, Error> {

@@ -3,8 +3,14 @@
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use raftsman_blocks::testing::{LocalGroup, VOLUME};
-use raftsman_blocks::{BLOCK_SIZE, BlockDevice, IoError, MAX_IO_BYTES, Options, RealTree, ScrubReport, Tree};
+use raftsman_blocks::{
+    BLOCK_SIZE, BlockDevice, ByteStream, Connector, IoError, Lane, MAX_IO_BYTES, Node, Options, RealTree, ScrubReport,
+    StreamTransport, Transport, Tree,
+};
+use std::io;
 use std::os::unix::fs::FileExt;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const PIECE: u64 = MAX_IO_BYTES as u64;
@@ -69,4 +75,43 @@ async fn malformed_frames_are_refused() {
 
     assert_eq!(served.unwrap_err().kind(), std::io::ErrorKind::InvalidData);
     group.shutdown().await;
+}
+
+/// Takes a while to connect. Its first attempt is refused, its second stream is silent, and later ones echo.
+#[derive(Default)]
+struct RecoveringPeer {
+    attempts: AtomicU64,
+}
+
+#[async_trait::async_trait]
+impl Connector for RecoveringPeer {
+    async fn connect(&self, _node: &Node) -> io::Result<Box<dyn ByteStream>> {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        let (client, server) = tokio::io::duplex(4096);
+        let (mut requests, mut responses) = tokio::io::split(server);
+
+        match self.attempts.fetch_add(1, Ordering::Relaxed) {
+            0 => return Err(io::Error::other("the certificate has expired")),
+            1 => tokio::spawn(async move { tokio::io::copy(&mut requests, &mut tokio::io::sink()).await }),
+            _ => tokio::spawn(async move { tokio::io::copy(&mut requests, &mut responses).await }),
+        };
+        Ok(Box::new(client))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn impatient_callers_get_a_silent_connection_replaced() {
+    let transport = StreamTransport::new(RecoveringPeer::default());
+    let peer = Node::default();
+    let call = || transport.call(&peer, Lane::Lease, Bytes::from_static(b"ping"));
+    assert_eq!(call().await.unwrap_err().to_string(), "the certificate has expired");
+
+    let mut answered = Vec::new();
+    for _ in 0..5 {
+        answered.push(matches!(tokio::time::timeout(Duration::from_millis(1), call()).await, Ok(Ok(_))));
+        tokio::time::sleep(Duration::from_secs(2)).await;
+    }
+
+    // They begin a connection, meet its silence twice, begin the next one, and use it.
+    assert_eq!(answered, [false, false, false, false, true]);
 }

@@ -10,16 +10,16 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-const BLOCKS: u64 = 64;
+pub const BLOCKS: u64 = 64;
 
 /// A volume that is attached on node 0 with epoch 1.
-struct Scene {
-    world: Arc<World>,
-    copies: [CopyId; 3],
-    device: Arc<Attachment>,
+pub struct Scene {
+    pub world: Arc<World>,
+    pub copies: [CopyId; 3],
+    pub device: Arc<Attachment>,
 }
 
-fn scenario<F: Future<Output = ()>>(test: impl Fn(Scene) -> F) {
+pub fn scenario<F: Future<Output = ()>>(test: impl Fn(Scene) -> F) {
     for seed in 0..2 {
         sim::run(seed, async { sim::timeout(millis(600_000), test(Scene::new(seed, BLOCKS).await)).await.unwrap() })
             .unwrap();
@@ -45,7 +45,7 @@ impl Scene {
         Self { world, copies, device }
     }
 
-    async fn write(&self, block: u64, value: u64) -> Result<(), IoError> {
+    pub async fn write(&self, block: u64, value: u64) -> Result<(), IoError> {
         let device = self.device.clone();
         self.world
             .on(0, |_| async move { Ok(device.write(block * BLOCK_SIZE, blocks_of(value, 1)).await) })
@@ -53,40 +53,40 @@ impl Scene {
             .unwrap()
     }
 
-    async fn read(&self, block: u64) -> Result<u64, IoError> {
+    pub async fn read(&self, block: u64) -> Result<u64, IoError> {
         let device = self.device.clone();
         let read = self.world.on(0, |_| async move { Ok(device.read(block * BLOCK_SIZE, BLOCK).await) });
         read.await.unwrap().map(|data| writes_in(&data)[0])
     }
 
     /// Writes its number plus one to every block, on every copy.
-    async fn fill(&self) {
+    pub async fn fill(&self) {
         for block in 0..BLOCKS {
             self.write(block, block + 1).await.unwrap();
         }
         self.settle().await;
     }
 
-    async fn settle(&self) {
+    pub async fn settle(&self) {
         for at in 0..3 {
             self.world.catch_up(at).await.unwrap();
         }
     }
 
     /// Lets the log move on, by writing the last block.
-    async fn churn(&self) {
+    pub async fn churn(&self) {
         for _ in 0..60 {
             self.write(BLOCKS - 1, BLOCKS).await.unwrap();
         }
     }
 
-    async fn restart(&self, at: usize) {
+    pub async fn restart(&self, at: usize) {
         self.world.boot(at);
         self.world.open(at).await.unwrap();
         self.world.catch_up(at).await.unwrap();
     }
 
-    async fn scrub(&self) -> ScrubReport {
+    pub async fn scrub(&self) -> ScrubReport {
         self.world.on(0, |replica| async move { replica.scrub().await }).await.unwrap()
     }
 
@@ -103,7 +103,7 @@ impl Scene {
         leases.into_iter().map(|lease| lease.renewal).collect()
     }
 
-    async fn add(&self, via: usize, copy: CopyId, at: usize, replaces: Option<usize>) -> Result<(), Error> {
+    pub async fn add(&self, via: usize, copy: CopyId, at: usize, replaces: Option<usize>) -> Result<(), Error> {
         let replaces = replaces.map(|old| self.copies[old].member);
         self.world.on(via, |replica| async move { replica.add_copy(copy, &node(at), replaces).await }).await
     }
@@ -265,6 +265,27 @@ fn a_holder_that_misses_a_whole_log_without_writes_goes_on() {
 }
 
 #[test]
+fn a_holder_that_is_sent_its_own_write_goes_on() {
+    scenario(|scene| async move {
+        scene.fill().await;
+
+        // The others get the write and commit it, but the holder never hears of that.
+        scene.world.network.lock().cut.extend([(1, 0), (2, 0)]);
+        let mut write = std::pin::pin!(scene.write(0, 100));
+        assert_eq!(sim::timeout(millis(20), &mut write).await, None);
+        scene.world.isolate(0);
+        for _ in 0..60 {
+            scene.world.catch_up(1).await.unwrap();
+        }
+
+        scene.world.heal();
+        assert_eq!(write.await, Ok(()));
+        assert_eq!(scene.read(0).await, Ok(100));
+        assert!(scene.world.replica(0).unwrap().counters().rebuild_received_bytes > 0);
+    });
+}
+
+#[test]
 fn a_rebuild_is_throttled_and_shows_its_progress() {
     scenario(|scene| async move {
         scene.fill().await;
@@ -349,6 +370,59 @@ fn a_transfer_keeps_the_receivers_intact_blocks() {
         scene.world.rot(0, "checksums", 3).unwrap();
         scene.restart(2).await;
         assert_eq!((scene.read(1).await, scene.read(3).await), (Ok(2), Ok(4)));
+    });
+}
+
+#[test]
+fn a_transfer_does_not_take_a_discarded_block_for_the_receivers() {
+    scenario(|scene| async move {
+        scene.fill().await;
+        sim::sleep(millis(5000)).await;
+        scene.world.crash(2, Crash::Power);
+        scene.device.discard(BLOCK_SIZE, BLOCK_SIZE).await.unwrap();
+        scene.churn().await;
+
+        // The sender's file still has the old data, and its record no longer says that it is a hole.
+        scene.world.crash(1, Crash::Power);
+        scene.world.rot(0, "checksums", 1).unwrap();
+        scene.restart(2).await;
+        assert_eq!(scene.read(1).await, Err(IoError::Damaged { offset: BLOCK_SIZE }));
+
+        scene.restart(1).await;
+        assert_eq!(scene.read(1).await, Ok(0));
+    });
+}
+
+#[test]
+fn an_unreadable_block_is_repaired() {
+    scenario(|scene| async move {
+        scene.fill().await;
+        scene.world.make_unreadable(0, 1);
+        scene.world.make_unreadable(1, 2);
+
+        assert_eq!(scene.read(1).await, Ok(2));
+        let repaired = [(scene.copies[1].member, 1)].into();
+        assert_eq!(scene.scrub().await, ScrubReport { repaired, ..ScrubReport::default() });
+    });
+}
+
+#[test]
+fn a_record_survives_damage_to_one_of_its_slots() {
+    scenario(|scene| async move {
+        let damage = |offsets: &[u64]| {
+            scene.world.crash(2, Crash::Power);
+            let file = scene.world.image_file(2, "meta").unwrap();
+            offsets.iter().for_each(|offset| file.write_at(b"rot", *offset).unwrap());
+            scene.world.boot(2);
+            scene.world.open(2)
+        };
+        let second_slot = scene.world.image_file(2, "meta").unwrap().size().unwrap() / 2;
+        scene.fill().await;
+
+        for offset in [10, second_slot + 10, 4] {
+            assert_eq!(damage(&[offset]).await.unwrap(), scene.copies[2]);
+        }
+        assert!(matches!(damage(&[10, second_slot + 10]).await, Err(Error::Damaged(_))));
     });
 }
 

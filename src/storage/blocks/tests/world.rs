@@ -137,6 +137,10 @@ impl World {
         file.write_at(&[byte[0] ^ (1 << self.range(0..8))], offset)
     }
 
+    pub fn make_unreadable(&self, at: usize, block: u64) {
+        self.disk(at).lock().make_unreadable(&format!("{VOLUME}/image"), "data", block * BLOCK_SIZE);
+    }
+
     /// Starts the node's process, with no copy open, unless it runs.
     pub fn boot(self: &Arc<Self>, at: usize) {
         if self.process(at).is_some() {
@@ -282,7 +286,7 @@ pub fn blocks_of(write: u64, count: u64) -> Bytes {
 pub fn writes_in(data: &[u8]) -> Vec<u64> {
     let write_of = |block: &[u8]| {
         let write = u64::from_le_bytes(*block.first_chunk().unwrap());
-        assert!(block == block_of(write), "a torn or damaged block was served");
+        assert!(block[8..] == block[..BLOCK - 8], "a torn or damaged block was served");
         write
     };
 

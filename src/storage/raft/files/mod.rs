@@ -68,6 +68,11 @@ pub trait File: Send + Sync + 'static {
     /// Fills the buffer from `offset`. Fails with [`io::ErrorKind::UnexpectedEof`] if the file is too short.
     fn read_at(&self, into: &mut [u8], offset: u64) -> io::Result<()>;
 
+    /// Like [`File::read_at`], but never waits for the disk. Returns whether the buffer was filled.
+    fn try_read_at(&self, _into: &mut [u8], _offset: u64) -> bool {
+        false
+    }
+
     /// Writes all bytes at this offset.
     fn write_at(&self, from: &[u8], offset: u64) -> io::Result<()>;
 

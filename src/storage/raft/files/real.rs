@@ -3,8 +3,9 @@
 use super::direct::DirectWriter;
 use super::{File, Files, Lock};
 use rustix::fs::{FallocateFlags, FlockOperation, fallocate, flock};
+use rustix::io::{ReadWriteFlags, preadv2};
 use std::fs;
-use std::io;
+use std::io::{self, IoSliceMut};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -132,6 +133,11 @@ impl File for RealFile {
         self.file.read_exact_at(into, offset).map_err(|error| path_error(&self.path, "read", &error))
     }
 
+    fn try_read_at(&self, into: &mut [u8], offset: u64) -> bool {
+        let length = into.len();
+        preadv2(&self.file, &mut [IoSliceMut::new(into)], offset, ReadWriteFlags::NOWAIT) == Ok(length)
+    }
+
     fn write_at(&self, from: &[u8], offset: u64) -> io::Result<()> {
         self.file.write_all_at(from, offset).map_err(|error| path_error(&self.path, "write", &error))
     }
@@ -170,8 +176,19 @@ impl File for RealFile {
     }
 
     fn reserve(&self, bytes: u64) -> io::Result<()> {
-        fallocate(&self.file, FallocateFlags::empty(), 0, bytes)
-            .map_err(|error| path_error(&self.path, "reserve space for", &error.into()))
+        // The file is not sparse. Some file systems ask for free space even for a range that is allocated already.
+        let size = self.size()?;
+        if bytes <= size {
+            return Ok(());
+        }
+
+        fallocate(&self.file, FallocateFlags::empty(), size, bytes - size).map_err(|error| {
+            // ext4 keeps what it allocated before it ran out of space, which would leave the disk full.
+            if let Err(error) = self.file.set_len(size) {
+                tracing::warn!(%error, path = %self.path.display(), "failed to free a partial reservation");
+            }
+            path_error(&self.path, "reserve space for", &error.into())
+        })
     }
 
     fn sync_data(&self) -> io::Result<()> {

@@ -177,6 +177,11 @@ impl Appender {
         if self.staged.needs_sync { self.commit() } else { Ok(()) }
     }
 
+    /// Creates all [`LogOptions::max_spares`] files now. A log that fits into them never needs free disk space again.
+    pub fn create_spares(&self) -> io::Result<()> {
+        self.pool.fill()
+    }
+
     /// Switches to a brand-new file. Older files are deleted rather than recycled once they are no longer needed.
     pub fn renew(&mut self) -> io::Result<()> {
         if self.staged.count > 0 || self.staged.needs_sync {

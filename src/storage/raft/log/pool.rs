@@ -1,6 +1,7 @@
 //! Pool of segment files: preallocated before use, and recycled once their entries are purged.
 
 use crate::files::Files;
+use crate::log::LogOptions;
 use crate::log::frame::{BLOCK, Stamp};
 use crate::log::manifest::Manifest;
 use crate::log::segment::{self, Segment, Spare};
@@ -8,9 +9,6 @@ use parking_lot::Mutex;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-
-/// Maximum number of files kept for reuse.
-const MAX_SPARES: usize = 2;
 
 /// Maximum number of files removed at once, because removing is slow.
 const MAX_REMOVALS: usize = 4;
@@ -20,6 +18,7 @@ pub(crate) struct Pool {
     manifest: Arc<Mutex<Manifest>>,
     /// Size of a regular segment, in bytes.
     segment_size: u64,
+    max_spares: usize,
     free: Mutex<Free>,
     next_id: AtomicU64,
     /// Files with lower IDs are not recycled.
@@ -37,7 +36,7 @@ impl Pool {
     pub(crate) fn new(
         files: Arc<dyn Files>,
         manifest: Arc<Mutex<Manifest>>,
-        segment_size: u64,
+        options: &LogOptions,
         spares: Vec<Spare>,
     ) -> io::Result<Self> {
         let highest = files.list()?.iter().filter_map(|name| segment::id(name)).max().unwrap_or(0);
@@ -46,11 +45,23 @@ impl Pool {
         Ok(Self {
             files,
             manifest,
-            segment_size,
+            segment_size: options.segment_bytes,
+            max_spares: options.max_spares,
             free,
             next_id: AtomicU64::new(highest + 1),
             first_reusable_id: AtomicU64::new(0),
         })
+    }
+
+    /// Creates as many unused files as the pool keeps.
+    pub(crate) fn fill(&self) -> io::Result<()> {
+        let spares = self.free.lock().spares.len();
+        for _ in spares..self.max_spares {
+            let spare = Spare::create(&*self.files, self.next_id.fetch_add(1, Ordering::Relaxed), self.segment_size)?;
+            self.free.lock().spares.push(spare);
+        }
+
+        Ok(())
     }
 
     /// Excludes all existing files from recycling.
@@ -125,7 +136,7 @@ impl Pool {
     /// Whether there are more unused files than the pool keeps.
     pub(crate) fn has_surplus(&self) -> bool {
         let free = self.free.lock();
-        free.spares.len() + free.retired.len() > MAX_SPARES
+        free.spares.len() + free.retired.len() > self.max_spares
     }
 
     /// Takes back segments that the newest synced group no longer needs.
@@ -139,7 +150,7 @@ impl Pool {
             let is_unusable = |spare: &Spare| spare.size != self.segment_size || self.is_old(&spare.name);
             free.spares.sort_by_key(is_unusable);
             let unusable = free.spares.iter().filter(|spare| is_unusable(spare)).count();
-            let surplus = free.spares.len().saturating_sub(MAX_SPARES).max(unusable).min(MAX_REMOVALS);
+            let surplus = free.spares.len().saturating_sub(self.max_spares).max(unusable).min(MAX_REMOVALS);
             let keep = free.spares.len() - surplus;
             free.spares.split_off(keep)
         };

@@ -23,6 +23,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub struct LogOptions {
     /// Size of a segment file.
     pub segment_bytes: u64,
+    /// How many unused segment files are kept for reuse.
+    pub max_spares: usize,
     /// A group is written once its entries exceed this size.
     pub group_bytes: usize,
     /// Runs the jobs that prepare segment files.
@@ -44,6 +46,7 @@ impl LogOptions {
         let background: Background = Arc::new(move |job| runner.spawn_background("raft-log-files", job));
         Self {
             segment_bytes,
+            max_spares: 2,
             group_bytes: 4 << 20,
             background,
             cipher: None,
@@ -133,7 +136,7 @@ impl OpenLog {
             old_files,
         });
 
-        let pool = Pool::new(files, manifest, options.segment_bytes, std::mem::take(&mut recovered.spares))?;
+        let pool = Pool::new(files, manifest, &options, std::mem::take(&mut recovered.spares))?;
         let vote = recovered.hard_state.vote;
         let committed = recovered.hard_state.committed;
         let purged = recovered.hard_state.purged;

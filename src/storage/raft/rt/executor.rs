@@ -240,12 +240,15 @@ impl Executor {
             };
 
             inner.now = inner.now.max(at);
-            let after = (inner.now + Duration::from_nanos(1), 0);
-            let later = inner.timers.split_off(&after);
-            std::mem::replace(&mut inner.timers, later)
+            let now = inner.now;
+            let mut due = Vec::new();
+            while let Some(timer) = inner.timers.first_entry().filter(|timer| timer.key().0 <= now) {
+                due.push(timer.remove());
+            }
+            due
         };
 
-        due.into_values().for_each(Waker::wake);
+        due.into_iter().for_each(Waker::wake);
         Ok(())
     }
 
@@ -275,6 +278,11 @@ impl Timer {
 
     pub fn poll(&mut self, waker: &Waker) -> Poll<()> {
         let mut inner = self.executor.inner.lock();
+        let registered = self.key.filter(|(at, _)| *at == self.at).and_then(|key| inner.timers.get(&key));
+        if registered.is_some_and(|registered| registered.will_wake(waker)) {
+            return Poll::Pending;
+        }
+
         if let Some(key) = self.key.take() {
             inner.timers.remove(&key);
         }

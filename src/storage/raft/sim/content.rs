@@ -23,6 +23,8 @@ pub(crate) struct Content {
     dirty: BTreeSet<u64>,
     /// The file was reset, so all sectors count as dirty.
     was_reset: bool,
+    /// Sectors that cannot be read until they are written again.
+    unreadable: BTreeSet<u64>,
 }
 
 impl Content {
@@ -35,6 +37,9 @@ impl Content {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         for (sector, start, from, to) in sector_ranges(offset, into.len()) {
+            if self.unreadable.contains(&sector) {
+                return Err(io::Error::other("input/output error"));
+            }
             match self.current.sectors.get(&sector) {
                 Some(bytes) => into[from..to].copy_from_slice(&bytes[start..start + to - from]),
                 None => into[from..to].fill(0),
@@ -48,6 +53,7 @@ impl Content {
             let data = self.current.sectors.entry(sector).or_insert_with(|| Arc::new([0; SECTOR]));
             Arc::make_mut(data)[start..start + to - from].copy_from_slice(&bytes[from..to]);
             self.dirty.insert(sector);
+            self.unreadable.remove(&sector);
         }
         self.current.len = self.current.len.max(offset + bytes.len() as u64);
     }
@@ -100,6 +106,10 @@ impl Content {
         let end = self.durable.len;
         self.durable.sectors.retain(|sector, _| sector * (SECTOR as u64) < end);
         self.current = self.durable.clone();
+    }
+
+    pub(crate) fn make_unreadable(&mut self, offset: u64) {
+        self.unreadable.insert(offset / SECTOR as u64);
     }
 
     /// Flips a random bit on the medium. Returns `false` if nothing is stored.

@@ -248,6 +248,14 @@ impl SimDisk {
         paths
     }
 
+    /// Makes reads of the sector at this offset fail until it is written again. Does nothing if the file is absent.
+    pub fn make_unreadable(&mut self, directory: &str, name: &str, offset: u64) {
+        let inode = self.directories.get(directory).and_then(|names| names.lock().current.get(name).cloned());
+        if let Some(inode) = inode {
+            inode.lock().make_unreadable(offset);
+        }
+    }
+
     /// Flips a bit in a random file of `directory`. Returns `false` if there is no data.
     pub fn flip_bit(&mut self, directory: &str) -> bool {
         let Some(names) = self.directories.get(directory) else {

@@ -104,12 +104,13 @@ impl File for SimFile {
     fn read_at(&self, into: &mut [u8], offset: u64) -> io::Result<()> {
         self.access.read(&self.path)?;
         let read = self.inode.lock().read(into, offset);
-        read.map_err(|error| {
-            io::Error::new(
-                error.kind(),
-                format!("{}: read at offset {offset} goes past the end of the file", self.path),
-            )
-        })
+        read.map_err(|error| io::Error::new(error.kind(), format!("{}: read at offset {offset}: {error}", self.path)))
+    }
+
+    /// Every other read finds its data in the cache.
+    fn try_read_at(&self, into: &mut [u8], offset: u64) -> bool {
+        let is_cached = self.access.disk.lock().chance.percent(50);
+        is_cached && !self.access.context.is_dead() && self.inode.lock().read(into, offset).is_ok()
     }
 
     fn write_at(&self, from: &[u8], offset: u64) -> io::Result<()> {

@@ -4,7 +4,7 @@
 use super::{INITIAL_BLOCKS, Run};
 use crate::world::{BLOCK, NODES, VOLUME, claim, millis};
 use raftsman_blocks::{Attachment, BLOCK_SIZE, BlockDevice, CopyId, Error, Health, Status};
-use raftsman_raft::sim::{self, Crash};
+use raftsman_raft::sim::{self, Crash, DiskFaults};
 use std::sync::Arc;
 
 impl Run {
@@ -17,12 +17,14 @@ impl Run {
         }
         self.check_copies().await;
 
-        match self.world.range(0..10) {
+        match self.world.range(0..12) {
             0 => self.check_rest().await,
             1 => self.lose_a_write().await,
             2..5 => self.recover().await,
             5..7 => self.fail_a_checkpoint().await,
             7..9 => self.delay_a_transfer().await,
+            9 => self.damage_a_sender().await,
+            10 => self.interrupt_a_transfer().await,
             _ => {}
         }
     }
@@ -132,24 +134,74 @@ impl Run {
         self.note("failed checkpoint", at);
     }
 
+    /// Cuts the receiver off, and writes until only a transfer can bring it up to date.
+    async fn outrun(self: &Arc<Self>, sender: usize, device: &Arc<Attachment>, receiver: usize) {
+        self.world.isolate(receiver);
+        for block in (0..INITIAL_BLOCKS).chain(0..INITIAL_BLOCKS) {
+            self.write_from(sender, device, block).await.unwrap();
+        }
+    }
+
+    async fn await_transfer(&self, observer: usize) {
+        let has_begun = |status: Status| status.copies.iter().any(|copy| matches!(copy.health, Health::Rebuilding(_)));
+        let status = || self.world.on(observer, |replica| async move { replica.status().await });
+        let watch = async {
+            while !status().await.is_ok_and(has_begun) {
+                self.world.sleep(0..2).await;
+            }
+        };
+
+        sim::timeout(millis(1000), watch).await;
+    }
+
+    /// A block rots on the leader just before it is sent.
+    async fn damage_a_sender(self: &Arc<Self>) {
+        let [sender, _, receiver] = self.voters()[..] else { panic!("expected three voters") };
+        let device = self.attach_at(sender).await;
+        self.outrun(sender, &device, receiver).await;
+
+        let block = self.world.range(0..INITIAL_BLOCKS);
+        self.checker.lock().rotten.insert(block);
+        self.world.rot(sender, self.world.pick(&["data", "checksums"]), block).unwrap();
+
+        self.world.heal();
+        self.check_copies().await;
+        self.note("damaged sender", sender);
+    }
+
+    /// Either end loses power during a transfer, and blocks that were sent already change before it resumes.
+    async fn interrupt_a_transfer(self: &Arc<Self>) {
+        let [sender, successor, receiver] = self.voters()[..] else { panic!("expected three voters") };
+        let device = self.attach_at(sender).await;
+        self.outrun(sender, &device, receiver).await;
+
+        self.world.heal();
+        self.await_transfer(successor).await;
+        self.world.sleep(0..10).await;
+        let victim = self.world.pick(&[sender, receiver]);
+        self.world.crash(victim, Crash::Power);
+
+        self.world.isolate(receiver);
+        self.world.boot(victim);
+        self.world.open(victim).await.unwrap();
+        let holder = self.world.pick(&[sender, successor]);
+        let device = self.attach_at(holder).await;
+        let block = self.world.range(0..INITIAL_BLOCKS);
+        self.write_from(holder, &device, block).await.unwrap();
+
+        self.world.heal();
+        self.check_copies().await;
+        self.note("interrupted transfer", victim);
+    }
+
     /// A sender loses power while its chunks are on their way, and they arrive after its successor's writes.
     async fn delay_a_transfer(self: &Arc<Self>) {
         let [sender, successor, receiver] = self.voters()[..] else { panic!("expected three voters") };
         let device = self.attach_at(sender).await;
-        self.world.isolate(receiver);
-        for block in (0..INITIAL_BLOCKS).chain(0..INITIAL_BLOCKS) {
-            self.write_from(sender, &device, block).await.unwrap();
-        }
+        self.outrun(sender, &device, receiver).await;
 
         self.world.heal();
-        let has_begun = |status: Status| status.copies.iter().any(|copy| matches!(copy.health, Health::Rebuilding(_)));
-        let watch = async {
-            while !self.world.on(successor, |replica| async move { replica.status().await }).await.is_ok_and(has_begun)
-            {
-                self.world.sleep(0..2).await;
-            }
-        };
-        sim::timeout(millis(1000), watch).await;
+        self.await_transfer(successor).await;
         self.world.network.lock().delay_ppm = 1_000_000;
         self.world.sleep(5..15).await;
         self.world.crash(sender, Crash::Power);
@@ -172,6 +224,11 @@ impl Run {
         let (holder, survivor) = (self.world.pick(&voters), self.world.pick(&voters));
         let device = self.attach_at(holder).await;
 
+        // The others then have entries before the holder's own log does.
+        if self.world.percent(50) {
+            self.world.disk(holder).lock().faults.sync = millis(self.world.range(1..30));
+        }
+
         let run = self.clone();
         let writer = sim::spawn(async move {
             while run.write_from(holder, &device, run.world.range(0..device.size() / BLOCK_SIZE)).await.is_ok() {
@@ -192,6 +249,7 @@ impl Run {
 
         self.world.isolate(survivor);
         voters.iter().for_each(|at| self.world.crash(*at, self.world.pick(&[Crash::Power, Crash::Process])));
+        self.world.disk(holder).lock().faults = DiskFaults::default();
         writer.join().await;
 
         let old = self.records.lock().copies[&survivor];

@@ -20,9 +20,10 @@ enum Fault {
     DiskErrors,
     FullDisk,
     BitRot,
+    BadSector,
 }
 
-const FAULTS: [Fault; 12] = [
+const FAULTS: [Fault; 13] = [
     Fault::Isolate,
     Fault::CutLinks,
     Fault::LossyNetwork,
@@ -35,6 +36,7 @@ const FAULTS: [Fault; 12] = [
     Fault::DiskErrors,
     Fault::FullDisk,
     Fault::BitRot,
+    Fault::BadSector,
 ];
 
 impl Run {
@@ -95,6 +97,11 @@ impl Run {
                 self.checker.lock().rotten.insert(block);
                 // Another fault may prevent this one.
                 let _ = world.rot(at, file, block);
+            }
+            Fault::BadSector => {
+                let block = world.range(0..self.records.lock().blocks);
+                self.checker.lock().rotten.insert(block);
+                world.make_unreadable(at, block);
             }
         }
     }

@@ -48,6 +48,8 @@ struct Records {
     /// The last attachment that was ordered, and its node.
     epoch: u64,
     holder: usize,
+    /// The last attachment whose revocation was ordered.
+    revoked: u64,
     /// The holder is asked to detach.
     detach: bool,
     /// Nodes that stay off until this time.
@@ -108,6 +110,7 @@ async fn simulate(seed: u64) -> Counts {
         removed: Vec::new(),
         epoch: 0,
         holder: 0,
+        revoked: 0,
         detach: false,
         down_until: [Duration::ZERO; NODES],
         blocks: INITIAL_BLOCKS,
@@ -153,7 +156,7 @@ fn seeds() {
         tracing_subscriber::fmt().with_env_filter(filter).without_time().with_ansi(false).with_test_writer().init();
     }
 
-    let seeds = std::env::var("SEEDS").unwrap_or_else(|_| "0..10".into());
+    let seeds = std::env::var("SEEDS").unwrap_or_else(|_| "0..200".into());
     let (from, to) = seeds.split_once("..").expect("SEEDS is FROM..TO");
     let limit = std::env::var("MINUTES")
         .map_or(Duration::MAX, |minutes| Duration::from_secs(minutes.parse::<u64>().unwrap() * 60));

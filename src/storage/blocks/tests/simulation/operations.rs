@@ -38,6 +38,7 @@ impl Run {
 
     pub(super) async fn revoke_current(&self) {
         let epoch = self.records.lock().epoch;
+        self.records.lock().revoked = epoch;
         self.insist(|| {
             self.world.on(self.any_staying_voter(), move |replica| async move { replica.revoke(epoch).await })
         })

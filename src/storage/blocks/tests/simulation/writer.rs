@@ -43,6 +43,7 @@ impl Run {
         if let Err(error) = ended {
             self.note("lost attachment", (epoch, &error));
             if error == IoError::Fenced {
+                assert!(epoch <= self.records.lock().revoked, "attachment {epoch} was fenced, but never revoked");
                 assert_eq!(device.flush().await, Err(IoError::Fenced), "a fenced attachment came back");
             }
             return Err(error.into());

@@ -137,6 +137,7 @@ pub(crate) fn options() -> LogOptions {
     let encryptor = Encryptor::for_test(&["secrets"]);
     LogOptions {
         segment_bytes: 48 << 10,
+        max_spares: 2,
         group_bytes: 5000,
         background: Arc::new(|job| job()),
         cipher: Some(encryptor),
