@@ -99,13 +99,15 @@ fn open_segments(
             match Segment::open(files, &name, &contents.owner)? {
                 Opened::Unused(spare) => spares.push(spare),
                 Opened::Corrupt(name, at) => damaged.push((name, at)),
-                // Prepared but not yet recorded in the manifest, so it is empty.
-                Opened::Segment(segment) if segment.number > contents.newest => spares.push(segment.into_spare()),
+                // Prepared but not yet recorded in the manifest, so it is empty. It must be the next file to be used, or
+                // another would get its number too.
+                Opened::Segment(segment) if segment.number > contents.newest => spares.insert(0, segment.into_spare()),
                 Opened::Segment(segment) => {
-                    if let Some(other) = by_number.insert(segment.number, segment) {
-                        let reason = format!("another file also claims to be segment {}", other.number);
-                        return Err(Corruption::error(directory, &other.name, 0, reason));
-                    }
+                    let segment = match by_number.remove(&segment.number) {
+                        Some(other) => resolve_duplicate(files, directory, segment, other)?,
+                        None => segment,
+                    };
+                    by_number.insert(segment.number, segment);
                 }
             }
         }
@@ -127,6 +129,19 @@ fn open_segments(
     // Segments before a gap are unused: if any were needed, the newest group would say so.
     spares.extend(by_number.into_values().map(Segment::into_spare));
     Ok((segments.into(), spares))
+}
+
+/// A number is given out again only if a crash kept the manifest from recording it. So of two files that claim it, the one
+/// from the earlier incarnation is empty, and is removed.
+fn resolve_duplicate(files: &dyn Files, directory: &str, one: Segment, other: Segment) -> io::Result<Segment> {
+    if one.incarnation == other.incarnation {
+        let reason = format!("another file also claims to be segment {}", other.number);
+        return Err(Corruption::error(directory, &other.name, 0, reason));
+    }
+
+    let (earlier, later) = if one.incarnation < other.incarnation { (one, other) } else { (other, one) };
+    files.remove(&earlier.name)?;
+    Ok(later)
 }
 
 fn missing(directory: &str, number: u64, newest: u64) -> io::Error {
@@ -225,4 +240,41 @@ fn last_entry(directory: &str, recovered: &Recovered) -> io::Result<Option<LogId
     let bytes = entries.get(at).ok_or_else(|| corrupt(format!("entry {} is not in its group", newest.last)))?;
     let entry: Entry = decode(bytes).map_err(|error| corrupt(error.to_string()))?;
     Ok(Some(entry.log_id()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::files::RealFiles;
+    use crate::log::manifest::Manifest;
+    use crate::log::{LogOptions, OpenLog};
+    use crate::rt::Runner;
+    use crate::types::Vote;
+
+    const SEGMENT_BYTES: u64 = 16 << 10;
+
+    #[tokio::test]
+    async fn only_an_earlier_incarnation_may_have_claimed_a_segments_number() {
+        let directory = tempfile::tempdir().unwrap();
+        let files = Arc::new(RealFiles::open(directory.path()).unwrap());
+        let options = LogOptions::new(Arc::new(Runner::current()), SEGMENT_BYTES, "");
+        let open = || OpenLog::open(files.clone(), "cluster", 1, options.clone());
+
+        let mut appender = open().unwrap().appender;
+        appender.set_vote(Vote::new(7, 1));
+        appender.close().unwrap();
+
+        let owner = Manifest::open(&*files, "cluster", 1).unwrap().contents().owner.clone();
+        let claim = |incarnation| {
+            let spare = Spare::create(&*files, 99, SEGMENT_BYTES).unwrap();
+            spare.into_segment(&owner, Stamp { number: 1, incarnation }, 1).unwrap().name
+        };
+
+        let abandoned = claim(0);
+        assert_eq!(open().unwrap().vote, Some(Vote::new(7, 1)));
+        assert!(!files.list().unwrap().contains(&abandoned));
+
+        claim(1);
+        assert!(open().is_err_and(|error| error.to_string().contains("also claims to be segment 1")));
+    }
 }

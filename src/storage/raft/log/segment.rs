@@ -28,6 +28,8 @@ struct Header {
 pub(crate) struct Segment {
     pub(crate) name: String,
     pub(crate) number: u64,
+    /// That of the log when the file became this segment.
+    pub(crate) incarnation: u32,
     pub(crate) floor: u64,
     pub(crate) size: u64,
     pub(crate) file: Arc<dyn File>,
@@ -84,7 +86,14 @@ impl Segment {
             return Err(Corruption::error(&directory, &name, size.min(header.size), reason));
         }
 
-        Ok(Opened::Segment(Self { name, number: stamp.number, floor: header.floor, size, file }))
+        Ok(Opened::Segment(Self {
+            name,
+            number: stamp.number,
+            incarnation: stamp.incarnation,
+            floor: header.floor,
+            size,
+            file,
+        }))
     }
 
     /// Reads the whole file into `buffer`. Reusing one buffer saves a page fault for every block of every segment.
@@ -146,7 +155,7 @@ impl Spare {
         }
         file.write_at(&block, 0)?;
         file.sync_data()?;
-        Ok(Segment { name, number: stamp.number, floor, size, file })
+        Ok(Segment { name, number: stamp.number, incarnation: stamp.incarnation, floor, size, file })
     }
 }
 
