@@ -50,6 +50,8 @@ pub struct Attachment {
     readers: Semaphore,
     /// The last write that was answered, which the image may not have yet.
     answered: Mutex<Option<LogId>>,
+    /// Held by the one waiting write that prods the group for all.
+    prodding: tokio::sync::Mutex<()>,
 }
 
 impl Replica {
@@ -96,6 +98,7 @@ impl Replica {
             budget: Semaphore::new(blocks as usize),
             readers: Semaphore::new(MAX_BLOCKING_READS),
             answered: Mutex::new(None),
+            prodding: tokio::sync::Mutex::new(()),
         })
     }
 }
@@ -148,6 +151,7 @@ impl Attachment {
     /// Waits for as long as the attachment lasts, and prods the group meanwhile. `None` if the vote has changed.
     async fn wait_as_leader<T>(&self, vote: Vote, future: impl Future<Output = T>) -> Result<Option<T>, IoError> {
         let mut future = pin!(future);
+        let mut prodding = None;
         loop {
             if let Ok(output) = rt::timeout(self.core.options().retry_delay() * 4, &mut future).await {
                 return Ok(Some(output));
@@ -157,7 +161,11 @@ impl Attachment {
             if self.core.log.vote() != Some(vote) {
                 return Ok(None);
             }
-            self.core.prod().await;
+
+            prodding = prodding.or_else(|| self.prodding.try_lock().ok());
+            if prodding.is_some() {
+                self.core.prod().await;
+            }
         }
     }
 

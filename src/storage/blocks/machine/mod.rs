@@ -145,6 +145,9 @@ impl Machine {
         self: &Arc<Self>,
         method: impl FnOnce(&Self) -> io::Result<T> + Send + 'static,
     ) -> Result<T, Error> {
+        // Another thread does not begin at once, so a simulation must let other tasks come first too.
+        rt::step().await;
+
         let machine = self.clone();
         rt::blocking(move || method(&machine)).await.flatten().map_err(Error::stopped)
     }

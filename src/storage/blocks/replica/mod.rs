@@ -1,5 +1,6 @@
 //! One running copy of a volume: a Raft member, and the operations that it offers.
 
+mod commits;
 mod compact;
 mod lead;
 mod lease;

@@ -1,9 +1,9 @@
 //! openraft's `RaftNetworkV2` on top of [`Peers`].
 
+use super::commits;
 use super::peers::Peers;
-use crate::device::BLOCK_SIZE;
 use crate::protocol::Request;
-use crate::types::{Entry, MemberId, Node, RaftSnapshot, SnapshotData, TypeConfig, Vote};
+use crate::types::{MemberId, Node, RaftSnapshot, SnapshotData, TypeConfig, Vote};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
@@ -12,13 +12,11 @@ use openraft::network::RPCOption;
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, VoteRequest, VoteResponse,
 };
-use openraft::{EntryPayload, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
-use raftsman_raft::rt::{self, Instant};
+use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use serde::de::DeserializeOwned;
 use std::future::Future;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 /// Appends in flight to one follower. Meanwhile entries accumulate for the next.
 const MAX_IN_FLIGHT: usize = 4;
@@ -45,35 +43,6 @@ pub(super) struct Client {
 /// Every failure counts as this one, after which openraft backs off.
 fn unreachable(reason: impl Into<String>) -> Unreachable<TypeConfig> {
     Unreachable::new(&io::Error::other(reason.into()))
-}
-
-fn is_write(entry: &Entry) -> bool {
-    matches!(&entry.payload, EntryPayload::Normal(command) if command.0.len() as u64 > BLOCK_SIZE)
-}
-
-/// Holds back an append without entries that follows a write, and drops it if another append comes first.
-///
-/// openraft sends one for each commit, which doubles the messages of a writer that syncs each write. Nobody waits for a
-/// follower to apply a write, and the next append has the commit index too.
-fn defer_commit_notices(
-    requests: impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin,
-    delay: Duration,
-) -> impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send {
-    futures::stream::unfold((requests.fuse(), false), move |(mut requests, follows_write)| async move {
-        let mut request = requests.next().await?;
-
-        let deadline = Instant::now() + delay;
-        while follows_write
-            && request.entries.is_empty()
-            && let Ok(Some(next)) = rt::timeout_at(deadline, requests.next()).await
-        {
-            request = next;
-        }
-
-        let follows_write =
-            if request.entries.is_empty() { follows_write } else { request.entries.iter().all(is_write) };
-        Some((request, (requests, follows_write)))
-    })
 }
 
 impl Client {
@@ -154,7 +123,8 @@ impl RaftNetworkV2<TypeConfig> for Client {
             client.append(request).await.map(|response| (term, response.into_stream_result(previous, last)))
         };
 
-        let requests = defer_commit_notices(input, client.peers.environment.options.retry_delay());
+        let peers = &client.peers;
+        let requests = commits::batch(input, peers.environment.options.retry_delay(), peers.machine.log_budget);
         let responses = requests.map(send).buffered(MAX_IN_FLIGHT);
         let checked =
             responses.map(|response| response.and_then(|(term, result)| client.reject_stale_conflict(term, result)));

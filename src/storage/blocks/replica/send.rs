@@ -37,9 +37,11 @@ enum Pass<'a> {
 
 impl Pass<'_> {
     /// Whether these bytes must be sent at once to outrun the writer. If so, they are counted.
-    fn claim_unthrottled(&self, bytes: u64) -> bool {
+    ///
+    /// A pass that is no longer than the log never waits: one turn behind other volumes could outlast the log.
+    fn claim_unthrottled(&self, bytes: u64, log_bytes: u64) -> bool {
         let Self::Blocks { changes, unthrottled_bytes } = self else { return false };
-        let claim = |sent: u64| Some(sent + bytes).filter(|total| *total <= 2 * changes.written_bytes());
+        let claim = |sent: u64| Some(sent + bytes).filter(|total| *total <= log_bytes + 2 * changes.written_bytes());
 
         unthrottled_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, claim).is_ok()
     }
@@ -197,7 +199,7 @@ impl Sender<'_> {
             *progress
         };
         let cursor = *self.cursor.lock();
-        let is_throttled = !pass.claim_unthrottled(bytes);
+        let is_throttled = !pass.claim_unthrottled(bytes, peers.machine.log_budget.bytes);
         let pieces = Pieces { token: self.receiver.token, size, progress, cursor, is_throttled, pieces };
         let cost = pieces.cost();
 

@@ -482,6 +482,24 @@ fn an_expansion_without_space_changes_nothing() {
 }
 
 #[test]
+fn a_log_opens_again_wherever_the_power_failed() {
+    scenario(|scene| async move {
+        for operation in 1..30 {
+            let disk = scene.world.disk(2);
+            let cut_at = disk.lock().operations + operation;
+            disk.lock().faults.power_loss_at = Some(cut_at);
+            while scene.world.process(2).is_some() {
+                scene.write(0, operation).await.unwrap();
+            }
+
+            scene.restart(2).await;
+        }
+
+        assert_eq!(scene.scrub().await, ScrubReport::default());
+    });
+}
+
+#[test]
 fn a_rolled_back_disk_is_retired() {
     scenario(|scene| async move {
         scene.settle().await;

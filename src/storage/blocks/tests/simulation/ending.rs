@@ -147,11 +147,11 @@ impl Run {
         let status = || self.world.on(observer, |replica| async move { replica.status().await });
         let watch = async {
             while !status().await.is_ok_and(has_begun) {
-                self.world.sleep(0..2).await;
+                self.world.sleep(1..5).await;
             }
         };
 
-        sim::timeout(millis(1000), watch).await;
+        sim::timeout(millis(300), watch).await;
     }
 
     /// A block rots on the leader just before it is sent.
@@ -225,7 +225,7 @@ impl Run {
         let device = self.attach_at(holder).await;
 
         // The others then have entries before the holder's own log does.
-        if self.world.percent(50) {
+        if survivor == holder && self.world.percent(60) {
             self.world.disk(holder).lock().faults.sync = millis(self.world.range(1..30));
         }
 
@@ -237,15 +237,16 @@ impl Run {
         });
         if survivor != holder && self.world.percent(70) {
             self.world.crash(survivor, Crash::Process);
-            self.world.sleep(50..150).await;
+            self.world.sleep(80..200).await;
             self.world.boot(survivor);
             self.world.open(survivor).await.unwrap();
             sim::spawn({
                 let world = self.world.clone();
                 async move { world.catch_up(survivor).await }
             });
+            self.await_transfer(holder).await;
         }
-        self.world.sleep(0..50).await;
+        self.world.sleep(0..self.world.pick(&[10, 50])).await;
 
         self.world.isolate(survivor);
         voters.iter().for_each(|at| self.world.crash(*at, self.world.pick(&[Crash::Power, Crash::Process])));

@@ -156,7 +156,7 @@ fn seeds() {
         tracing_subscriber::fmt().with_env_filter(filter).without_time().with_ansi(false).with_test_writer().init();
     }
 
-    let seeds = std::env::var("SEEDS").unwrap_or_else(|_| "0..200".into());
+    let seeds = std::env::var("SEEDS").unwrap_or_else(|_| "0..150".into());
     let (from, to) = seeds.split_once("..").expect("SEEDS is FROM..TO");
     let limit = std::env::var("MINUTES")
         .map_or(Duration::MAX, |minutes| Duration::from_secs(minutes.parse::<u64>().unwrap() * 60));

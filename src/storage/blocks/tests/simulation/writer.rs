@@ -94,6 +94,11 @@ impl Run {
                         let patience = Duration::from_micros(self.world.range(0..2000));
                         sim::timeout(patience, self.write(device, blocks.clone())).await.transpose()?;
                     }
+                    // The image may not have the write yet.
+                    6 => {
+                        self.write(device, blocks.clone()).await?;
+                        self.read(device, blocks.clone()).await?;
+                    }
                     _ => self.write(device, blocks.clone()).await?,
                 }
                 busy.lock().retain(|block| !blocks.contains(block));
