@@ -13,6 +13,7 @@ use raftsman_config::S3Config;
 use raftsman_util::proxy::Proxies;
 use raftsman_util::tls::{self, Trust};
 use reqwest::{Client, Method, Response, StatusCode};
+use std::collections::HashSet;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -23,8 +24,8 @@ const MAX_RETRIES: u32 = 2;
 
 /// The limit for a response that is not an object. A page of 1,000 maximal keys has less than 2 MiB.
 const MAX_RESPONSE_BYTES: usize = 4 << 20;
-/// Ends a listing that is too large to hold, or that a faulty store never ends.
-const MAX_LIST_PAGES: usize = 200;
+/// Ends a listing that a faulty store never ends. A sound one sends empty pages while it skips deleted objects.
+const MAX_EMPTY_PAGES: usize = 1_000;
 
 #[derive(Debug, Clone, Copy)]
 pub struct Timeouts {
@@ -60,6 +61,24 @@ pub struct Bucket {
     address: Address,
     credentials: Credentials,
     timeouts: Timeouts,
+}
+
+/// Notices a listing that goes in circles. It cannot compare keys, because not all stores sort them alike.
+#[derive(Default)]
+pub(crate) struct ListProgress {
+    /// The last key of each page.
+    last_keys: HashSet<String>,
+    /// Since the last page with objects.
+    empty_pages: usize,
+}
+
+impl ListProgress {
+    pub(crate) fn check(&mut self, page: &[Object]) -> Result<(), ResponseError> {
+        self.empty_pages = if page.is_empty() { self.empty_pages + 1 } else { 0 };
+        let repeats = page.last().is_some_and(|last| !self.last_keys.insert(last.key.clone()));
+
+        if repeats || self.empty_pages > MAX_EMPTY_PAGES { Err(ResponseError::EndlessListing) } else { Ok(()) }
+    }
 }
 
 /// A successful response that is not an object.
@@ -124,26 +143,39 @@ impl Bucket {
     /// Lists all objects whose keys start with `prefix`.
     ///
     /// # Errors
-    /// A request fails, or there are too many objects.
+    /// A request fails, or the listing makes no progress.
     pub async fn list(&self, prefix: &str) -> Result<Vec<Object>, S3Error> {
+        self.list_matching(prefix, |_| true).await
+    }
+
+    /// Like [`Self::list`], but keeps only these objects in memory. The data of volumes has 60,000 per terabyte.
+    ///
+    /// # Errors
+    /// A request fails, or the listing makes no progress.
+    pub async fn list_matching(
+        &self,
+        prefix: &str,
+        is_wanted: impl Fn(&Object) -> bool,
+    ) -> Result<Vec<Object>, S3Error> {
         let mut objects = Vec::new();
         let mut token = None::<String>;
-        for _ in 0..MAX_LIST_PAGES {
+        let mut progress = ListProgress::default();
+        loop {
             let mut query = vec![("list-type", "2"), ("prefix", prefix)];
             query.extend(token.as_deref().map(|token| ("continuation-token", token)));
             let reply = self.call(Method::GET, "", &query, Bytes::new()).await?;
             let page = xml::listing(&reply.body)?;
+            progress.check(&page.objects)?;
 
             // Callers delete what they list, so do not rely on the store's filter.
-            objects.extend(page.objects.into_iter().filter(|object| object.key.starts_with(prefix)));
+            objects
+                .extend(page.objects.into_iter().filter(|object| object.key.starts_with(prefix) && is_wanted(object)));
 
             if page.next_token.is_none() {
                 return Ok(objects);
             }
             token = page.next_token;
         }
-
-        Err(ResponseError::TooManyPages { max_pages: MAX_LIST_PAGES }.into())
     }
 
     /// Starts to download an object.

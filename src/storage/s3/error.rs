@@ -104,8 +104,8 @@ pub enum TextFileError {
 pub enum ResponseError {
     #[error("it exceeds {max_bytes} bytes")]
     TooLarge { max_bytes: usize },
-    #[error("the listing has more than {max_pages} pages; use a longer prefix")]
-    TooManyPages { max_pages: usize },
+    #[error("the listing makes no progress")]
+    EndlessListing,
     #[error("not a {expected}; check that the endpoint is an S3 API")]
     WrongDocument { expected: &'static str },
     #[error("{0} is missing")]

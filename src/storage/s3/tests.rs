@@ -125,3 +125,16 @@ fn rejects_a_ca_file_without_certificates() {
     let error = Bucket::open_in(&config, TIMEOUTS, &|name| name.contains("ACCESS_KEY").then(|| "x".to_owned()));
     assert!(error.unwrap_err().to_string().contains("no PEM certificate"));
 }
+
+#[tokio::test]
+async fn a_listing_may_have_any_length_but_must_make_progress() {
+    let (mock, bucket) = start();
+    // The mock's pages have two keys.
+    (0..500).for_each(|number| mock.put(&format!("data/{number:03}"), "x"));
+    let last = bucket.list_matching("data/", |object| object.key.ends_with("499")).await.unwrap();
+    assert_eq!(last, [Object { key: "data/499".into(), bytes: 1 }]);
+
+    let mut progress = bucket::ListProgress::default();
+    assert!(progress.check(&last).is_ok() && progress.check(&last).is_err());
+    assert!((0..2_000).any(|_| progress.check(&[]).is_err()));
+}

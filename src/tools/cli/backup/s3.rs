@@ -106,7 +106,8 @@ impl Location {
             return Ok(Found::Object);
         }
 
-        let objects = self.bucket.list(key).await?;
+        let is_candidate = |object: &Object| object.key == *key || UploadedBackup::parse(&object.key).is_some();
+        let objects = self.bucket.list_matching(key, is_candidate).await?;
         if objects.iter().any(|object| object.key == *key && object.bytes > 0) {
             return Ok(Found::Object);
         }
