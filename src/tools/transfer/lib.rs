@@ -16,4 +16,4 @@ pub mod sync;
 mod tests;
 mod walk;
 
-pub use walk::first_name;
+pub use walk::{first_name, has_unreadable_lost_and_found};

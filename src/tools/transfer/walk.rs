@@ -67,6 +67,15 @@ pub fn first_name(root: &Path) -> io::Result<Option<OsString>> {
     Ok(root_names(&File::open(root)?)?.pop())
 }
 
+/// Whether a walk skips `lost+found` without knowing that it is empty.
+///
+/// # Errors
+/// The volume's root cannot be opened.
+pub fn has_unreadable_lost_and_found(root: &Path) -> io::Result<bool> {
+    let opened = open(&File::open(root)?, OsStr::new(LOST_AND_FOUND), OFlags::DIRECTORY);
+    Ok(opened.is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied))
+}
+
 /// Does not block if a pod has just put a FIFO in the file's place.
 fn open(directory: &File, name: &OsStr, flags: OFlags) -> io::Result<File> {
     let flags = flags | OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;

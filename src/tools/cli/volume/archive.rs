@@ -140,15 +140,7 @@ pub(super) async fn export(options: &ClaimOptions) -> anyhow::Result<()> {
         );
     }
 
-    let export = async |pod: &str| match remote::run(
-        &subject.cluster,
-        pod,
-        Operation::Export,
-        None,
-        tokio::io::stdout(),
-    )
-    .await
-    {
+    let export = async |pod: &str| match remote::run_to_stdout(&subject.cluster, pod, Operation::Export).await {
         Ok(()) => Ok(()),
         Err(RemoteError::Finding(changes)) => Err(anyhow!("the archive of claim {name} is not consistent: {changes}")),
         Err(error) => Err(anyhow!("the archive of claim {name} is incomplete: {error}")),
@@ -179,6 +171,16 @@ pub(super) async fn import(ImportOptions { node, claim: options }: &ImportOption
         progress.report_during(import).await.with_context(|| format!("failed to import into claim {name}"))
     };
     let access = if subject.claim.text("spec.volumeName").is_empty() { Access::WriteNew } else { Access::Write };
+
+    // The class may supply an existing volume, whose files `fsGroup` would change.
+    if access == Access::WriteNew && options.run_as.is_some() {
+        let inspect = async |pod: &str| {
+            let has_files = remote::inspect(&subject.cluster, pod).await?;
+            ensure!(!has_files, "the volume of claim {name} is not empty; import into a new claim");
+            Ok(())
+        };
+        subject.with_helper(Access::Write, node.as_deref(), inspect).await?;
+    }
     subject.with_helper(access, node.as_deref(), import).await?;
 
     raftsman_client::outln!("Imported {} into claim {name}.", mebibytes(progress.bytes()));

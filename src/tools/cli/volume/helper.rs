@@ -1,7 +1,7 @@
 //! `raftsman volume helper`: the part of the volume commands that runs in a pod, on the volume at [`MOUNT_PATH`].
 
 use clap::ValueEnum;
-use raftsman_transfer::{archive, first_name, sync};
+use raftsman_transfer::{archive, first_name, has_unreadable_lost_and_found, sync};
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Write as _};
 use std::os::fd::AsFd;
@@ -28,6 +28,8 @@ pub enum Operation {
     Wait,
     /// Finds whether the volume holds data
     Inspect,
+    /// Finds whether a directory that may hold files cannot be read
+    CheckAccess,
     /// Finds whether files changed while they were read
     Export,
     Import,
@@ -80,7 +82,9 @@ fn work(operation: Operation) -> io::Result<Option<String>> {
     match operation {
         Operation::Wait => {}
         Operation::Inspect => return Ok(first_name(root)?.map(|name| format!("it contains {name:?}"))),
+        Operation::CheckAccess => return find_unreadable(root),
         Operation::Export => {
+            find_unreadable(root)?.iter().for_each(|finding| eprintln!("Warning: {finding}."));
             let changed = archive::export(root, output)?.changed;
             return Ok((changed > 0).then(|| format!("{changed} of its files changed while they were read")));
         }
@@ -95,6 +99,11 @@ fn work(operation: Operation) -> io::Result<Option<String>> {
         Operation::Compare => return Ok(sync::compare(root, input)?.map(|difference| difference.to_string())),
     }
     Ok(None)
+}
+
+fn find_unreadable(root: &Path) -> io::Result<Option<String>> {
+    let finding = "this user may not read lost+found, so any files in it are left out";
+    Ok(has_unreadable_lost_and_found(root)?.then(|| finding.to_owned()))
 }
 
 fn send_heartbeats() {

@@ -12,7 +12,7 @@ use raftsman_client::output::escape;
 use std::cell::Cell;
 use std::io;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, DuplexStream};
+use tokio::io::{AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader, DuplexStream};
 
 const MAX_SILENCE: Duration = HEARTBEAT_INTERVAL.saturating_mul(12);
 const PIPE_CAPACITY: usize = 1 << 20;
@@ -84,6 +84,29 @@ async fn run_into(
 ) -> Result<(), RemoteError> {
     run(cluster, pod, operation, input, &mut *pipe).await?;
     pipe.shutdown().await.map_err(|error| RemoteError::Interrupted(error.to_string()))
+}
+
+/// Runs an operation whose output goes to this process's.
+///
+/// Each write to that is a round trip to another thread, and the messages are small. A buffer lets them gather meanwhile.
+pub(super) async fn run_to_stdout(cluster: &Cluster, pod: &str, operation: Operation) -> Result<(), RemoteError> {
+    let (writer, reader) = tokio::io::duplex(PIPE_CAPACITY);
+    let print = async {
+        let mut reader = BufReader::with_capacity(PIPE_CAPACITY, reader);
+        if let Err(error) = tokio::io::copy_buf(&mut reader, &mut tokio::io::stdout()).await {
+            raftsman_client::output::exit_on_write_error(&error);
+        }
+    };
+
+    futures::future::join(run(cluster, pod, operation, None, writer), print).await.0
+}
+
+/// Returns whether a volume holds files.
+pub(super) async fn inspect(cluster: &Cluster, pod: &str) -> Result<bool, RemoteError> {
+    match run(cluster, pod, Operation::Inspect, None, tokio::io::sink()).await {
+        Err(RemoteError::Finding(_)) => Ok(true),
+        result => result.map(|()| false),
+    }
 }
 
 fn chunks(pipe: &mut DuplexStream) -> Input<'_> {

@@ -1,12 +1,13 @@
 //! Fills an empty volume from an archive.
 //!
 //! The files go to a staging directory in the volume, and move into its root only once the whole archive has been read. A
-//! failed import therefore leaves nothing that a pod could take for its data, and can be repeated.
+//! failed import therefore leaves nothing that a pod could take for its data, and can be repeated. One that is killed among
+//! the moves is finished by the next.
 
 use super::unescape_name;
 use crate::attributes::{Attributes, is_portable};
 use crate::destination::{Destination, close};
-use crate::entry::{Kind, at};
+use crate::entry::{Entry, Kind, at};
 use crate::walk::{LOST_AND_FOUND, root_names};
 use raftsman_runtime::tar_reader::{Entry as TarEntry, TarReader, invalid};
 use raftsman_sys::remove_tree;
@@ -14,11 +15,15 @@ use rustix::fs::{CWD, FlockOperation, RenameFlags};
 use rustix::io::Errno;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
-use std::io::{self, Read};
+use std::io::{self, Read, Write as _};
 use std::path::{Component, Path, PathBuf};
 use tar::EntryType;
 
 const STAGING: &str = ".raftsman-import";
+/// In the staging directory: the archive's tree.
+const FILES: &str = "files";
+/// Beside it, once the tree is whole and durable: its directories, with their final attributes.
+const DIRECTORIES: &str = "directories";
 
 /// The outcome of a complete import.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -37,36 +42,82 @@ pub fn import(root: &Path, input: &mut dyn Read) -> io::Result<Imported> {
         Err(Errno::WOULDBLOCK) => return Err(io::Error::other("another import is writing to the volume")),
         locked => locked?,
     }
-    ensure_empty(&volume)?;
 
     let staging = root.join(STAGING);
-    if fs::symlink_metadata(&staging).is_ok() {
-        remove_tree(&staging)?;
+    if let Err(error) = ensure_empty(&volume) {
+        let Some(directories) = read_directories(&staging) else { return Err(error) };
+        publish(root, volume, &directories)?;
+
+        let message = "an earlier import was interrupted after it had read its archive, and is complete now; this archive \
+                       was not read";
+        return Err(io::Error::new(io::ErrorKind::DirectoryNotEmpty, message));
     }
-    fs::create_dir(&staging)?;
+
+    let (directories, outcome) = stage(&volume, &staging, input).inspect_err(|_| {
+        // The next import removes whatever is left.
+        let _ = remove_tree(&staging);
+    })?;
+    publish(root, volume, &directories)?;
+
+    Ok(outcome)
+}
+
+/// Returns the directories, children before their parents.
+fn stage(volume: &File, staging: &Path, input: &mut dyn Read) -> io::Result<(Vec<Entry>, Imported)> {
+    if fs::symlink_metadata(staging).is_ok() {
+        remove_tree(staging)?;
+    }
+    fs::create_dir_all(staging.join(FILES))?;
 
     let mut unpacker = Unpacker {
-        destination: Destination::new(File::open(&staging)?),
+        destination: Destination::new(File::open(staging.join(FILES))?),
         directories: BTreeMap::new(),
         outcome: Imported::default(),
     };
+    unpacker.unpack(input)?;
     // A pod may have started on the volume in the meantime.
-    if let Err(error) = unpacker.unpack(input).and_then(|()| ensure_empty(&volume)) {
-        // The next import removes whatever is left.
-        let _ = remove_tree(&staging);
-        return Err(error);
+    ensure_empty(volume)?;
+
+    let directories = unpacker.directories.into_iter().rev();
+    let directories: Vec<Entry> =
+        directories.map(|(path, attributes)| Entry { path, kind: Kind::Directory, attributes }).collect();
+
+    let mut record = File::create_new(staging.join(DIRECTORIES))?;
+    record.write_all(&postcard::to_stdvec(&directories).map_err(io::Error::other)?)?;
+    record.sync_all()?;
+    File::open(staging)?.sync_all()?;
+
+    Ok((directories, unpacker.outcome))
+}
+
+/// Returns `None` unless an import has staged a whole archive. A pod may have put links in place of these names.
+fn read_directories(staging: &Path) -> Option<Vec<Entry>> {
+    let kind = |path: &Path| fs::symlink_metadata(path).ok().map(|metadata| metadata.file_type());
+    let record = staging.join(DIRECTORIES);
+    if !(kind(staging)?.is_dir() && kind(&staging.join(FILES))?.is_dir() && kind(&record)?.is_file()) {
+        return None;
     }
 
-    publish(&staging, root)?;
+    postcard::from_bytes(&fs::read(record).ok()?).ok()
+}
 
-    // Adding an entry changes a directory's time, and its mode may forbid adding one. Children come before their parents.
+/// Can be repeated after an interruption.
+fn publish(root: &Path, volume: File, directories: &[Entry]) -> io::Result<()> {
+    let staging = root.join(STAGING);
+    move_entries(&staging.join(FILES), root)?;
+
+    // Adding an entry changes a directory's time, and its mode may forbid adding one.
     let mut destination = Destination::new(volume);
-    for (path, attributes) in unpacker.directories.iter().rev() {
+    for Entry { path, attributes, .. } in directories {
         destination.set_attributes(path, attributes).map_err(at(path))?;
     }
-    destination.sync()?;
 
-    Ok(unpacker.outcome)
+    // So does removing one.
+    remove_tree(&staging)?;
+    if let Some(root) = directories.last().filter(|entry| entry.path.as_os_str().is_empty()) {
+        destination.set_attributes(&root.path, &root.attributes)?;
+    }
+    destination.sync()
 }
 
 fn ensure_empty(volume: &File) -> io::Result<()> {
@@ -76,7 +127,7 @@ fn ensure_empty(volume: &File) -> io::Result<()> {
     Err(io::Error::new(io::ErrorKind::DirectoryNotEmpty, message))
 }
 
-fn publish(staging: &Path, root: &Path) -> io::Result<()> {
+fn move_entries(staging: &Path, root: &Path) -> io::Result<()> {
     let names = fs::read_dir(staging)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
 
     for name in names {
@@ -94,7 +145,7 @@ fn publish(staging: &Path, root: &Path) -> io::Result<()> {
         renamed.map_err(at(Path::new(&name)))?;
     }
 
-    fs::remove_dir(staging)
+    Ok(())
 }
 
 /// Like tar, takes an absolute name as relative to the root. [`Destination`] rejects `..`.
@@ -179,5 +230,32 @@ impl Unpacker {
 
         let TarEntry { mode, uid, gid, mtime, mtime_nanos, .. } = *entry;
         Attributes { mode, uid, gid, mtime, mtime_nanos, xattrs }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+
+    #[test]
+    fn the_next_import_finishes_one_that_was_killed_among_its_moves() {
+        let [source, target] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        for name in ["a", "b"] {
+            fs::create_dir(source.path().join(name)).unwrap();
+            fs::set_permissions(source.path().join(name), fs::Permissions::from_mode(0o550)).unwrap();
+        }
+        let mut archive = Vec::new();
+        super::super::export(source.path(), &mut archive).unwrap();
+
+        let staging = target.path().join(STAGING);
+        stage(&File::open(target.path()).unwrap(), &staging, &mut &archive[..]).unwrap();
+        fs::rename(staging.join(FILES).join("a"), target.path().join("a")).unwrap();
+
+        let error = import(target.path(), &mut io::empty()).unwrap_err();
+
+        assert!(error.to_string().contains("is complete now"), "{error}");
+        assert_eq!(["a", "b"].map(|name| fs::metadata(target.path().join(name)).unwrap().mode() & 0o777), [0o550; 2]);
+        assert!(!staging.exists());
     }
 }

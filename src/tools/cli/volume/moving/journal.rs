@@ -10,7 +10,7 @@ use std::fmt;
 
 /// Holds the move's ID, on the source volume and on the objects that the move creates.
 pub(super) const MOVE_LABEL: &str = "raftsman.io/volume-move";
-pub(super) const JOURNAL_ANNOTATION: &str = "raftsman.io/volume-move-journal";
+pub(super) const JOURNAL_ANNOTATION: &str = raftsman_backup::volumes::MOVE_JOURNAL;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

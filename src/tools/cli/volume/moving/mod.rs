@@ -256,11 +256,8 @@ impl Executor {
 
         match task {
             Task::Inspect { target } => {
-                let inspection = remote::run(&self.cluster, target, Operation::Inspect, None, tokio::io::sink()).await;
-                self.memory.target_content = Some(match inspection {
-                    Err(RemoteError::Finding(_)) => Content::Files,
-                    result => result.map(|()| Content::Empty)?,
-                });
+                let has_files = remote::inspect(&self.cluster, target).await?;
+                self.memory.target_content = Some(if has_files { Content::Files } else { Content::Empty });
             }
             Task::Copy { source, target } => {
                 let bytes = remote::copy(&self.cluster, source, target).await?;
@@ -269,6 +266,14 @@ impl Executor {
             Task::Verify { source, target } => {
                 remote::verify(&self.cluster, source, target).await?;
                 outln!("Verified the copy in {:.1} s.", start.elapsed().as_secs_f64());
+
+                match remote::run(&self.cluster, source, Operation::CheckAccess, None, tokio::io::sink()).await {
+                    Err(RemoteError::Finding(finding)) => {
+                        eprintln!("Warning: {finding}; the old volume is kept.");
+                        self.memory.source_has_unread_files = true;
+                    }
+                    result => result?,
+                }
             }
         }
         Ok(())

@@ -18,12 +18,16 @@ use super::state::{Content, Memory, Observed, Outcome, Refusal, Request, Step, T
 use crate::volume::api::{Kind, Write};
 use crate::volume::archive::is_exclusive;
 use crate::volume::pod::{self, Access, HelperPod, HelperState};
-use raftsman_api::volumes::CLAIM_PROTECTION;
+use raftsman_api::volumes::{CLAIM_PROTECTION, DIRECTORY_CREATED, LOCAL_PATH};
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::At;
+use raftsman_backup::volumes::MOVED_FROM;
 use serde_json::{Value, json};
 
 pub(super) const RETAIN: &str = "Retain";
+
+/// A volume names at most this many that its data has passed through.
+const MAX_PREDECESSORS: usize = 8;
 
 fn saved(volume: &Value) -> SavedVolume {
     SavedVolume { name: meta::name(volume).to_owned(), reclaim_policy: reclaim_policy(volume).to_owned() }
@@ -65,9 +69,9 @@ pub(super) fn plan(request: &Request, observed: &Observed, memory: &Memory) -> R
     let Some((journal, source)) =
         current.and_then(|journal| Some((journal, observed.get(Kind::Volume, &journal.source.name)?)))
     else {
-        return match memory.journal.as_ref().map(|last| &last.phase) {
-            Some(Phase::Switching { .. }) => Ok(Step::Done(Outcome::Moved)),
-            Some(Phase::RollingBack) => Ok(Step::Done(Outcome::RolledBack)),
+        return match &memory.journal {
+            Some(last @ Journal { phase: Phase::Switching { .. }, .. }) => confirm_switch(observed, last),
+            Some(Journal { phase: Phase::RollingBack, .. }) => Ok(Step::Done(Outcome::RolledBack)),
             Some(_) => Err(Refusal::TakenOver),
             None if request.rolls_back => Ok(Step::Done(Outcome::NothingToRollBack)),
             None => begin(request, observed, memory),
@@ -94,6 +98,16 @@ pub(super) fn plan(request: &Request, observed: &Observed, memory: &Memory) -> R
         Ok(write) => Ok(Step::Write(write)),
         Err(Stop::Step(step)) => Ok(step),
         Err(Stop::Refusal(refusal)) => Err(refusal),
+    }
+}
+
+/// A journal also vanishes if someone deletes the source.
+fn confirm_switch(observed: &Observed, journal: &Journal) -> Result<Step, Refusal> {
+    let volume = journal.target.as_ref().map(|target| target.name.clone()).unwrap_or_default();
+
+    match observed.get(Kind::Claim, &journal.claim) {
+        Some(claim) if claim.text("spec.volumeName") == volume => Ok(Step::Done(Outcome::Moved)),
+        _ => Err(Refusal::SourceDeleted { volume, policy: journal.name() }),
     }
 }
 
@@ -186,7 +200,7 @@ impl<'a> Planner<'a> {
     fn first_pass(&self) -> Result<Write, Stop> {
         let claim = self.original_claim()?;
         let source_pod = self.pod_name("live");
-        self.require_no_helpers_but(&[&source_pod, &self.pod_name("target")])?;
+        self.require_no_helpers_but(&[&source_pod, &self.target_pod().0])?;
 
         // Both claims come first, so that a quota refuses them before any pod is stopped.
         require(self.observed, Kind::Claim, objects::target_claim(self.journal, claim))?;
@@ -228,18 +242,41 @@ impl<'a> Planner<'a> {
         self.require_done(Task::Copy { source: source_pod.clone(), target: target.clone() })?;
         self.require_done(Task::Verify { source: source_pod, target })?;
 
-        Ok(self.enter(Phase::Verified))
+        let keeps_source = self.journal.keeps_source || self.memory.source_has_unread_files;
+        Ok(record(self.source, &Journal { keeps_source, ..self.journal.in_phase(Phase::Verified) }, &json!({})))
     }
 
     fn commit(&self) -> Result<Write, Stop> {
         let claim = self.original_claim()?;
         self.require_no_helpers_but(&[])?;
 
-        let volume = meta::name(self.bound_target()?);
+        let target = self.bound_target()?;
+        self.require_marked_as_filled(target)?;
+
+        let volume = meta::name(target);
         require(self.observed, Kind::Policy, objects::policy(self.journal, volume))?;
         require(self.observed, Kind::PolicyBinding, objects::policy_binding(self.journal))?;
 
         Ok(self.enter(Phase::Switching { claim: objects::final_claim(self.journal, claim, volume) }))
+    }
+
+    /// Backups skip the new volume during the move. With these annotations, a restore onto new machines keeps the pods off it
+    /// until it has the old volume's copy.
+    fn require_marked_as_filled(&self, target: &Value) -> Result<(), Stop> {
+        let earlier = meta::annotation(self.source, MOVED_FROM).into_iter().flat_map(|uids| uids.split(','));
+        let predecessors: Vec<&str> =
+            [meta::uid(self.source)].into_iter().chain(earlier).take(MAX_PREDECESSORS).collect();
+        let predecessors = predecessors.join(",");
+        if meta::annotation(target, MOVED_FROM) == Some(predecessors.as_str()) {
+            return Ok(());
+        }
+
+        let mut annotations = json!({ MOVED_FROM: predecessors });
+        // The node reports the directory too, but perhaps only after the switch.
+        if target.text("spec.csi.driver") == LOCAL_PATH {
+            annotations[DIRECTORY_CREATED] = "true".into();
+        }
+        write(Write::patch(Kind::Volume, target, json!({ "metadata": { "annotations": annotations } })))
     }
 
     fn switch(&self, new_claim: &Value) -> Result<Write, Stop> {
@@ -304,7 +341,7 @@ impl<'a> Planner<'a> {
     }
 
     fn end(&self, reclaim_policy: &str) -> Write {
-        // After a restore on new machines, the new volume is empty: backups skip it during the move.
+        // After a restore on new machines, the new volume has at most the source's last backup.
         let reclaim_policy = if self.observed.may_be_restored() { RETAIN } else { reclaim_policy };
 
         let metadata = json!({ "labels": { MOVE_LABEL: null }, "annotations": { JOURNAL_ANNOTATION: null } });
@@ -361,7 +398,7 @@ impl<'a> Planner<'a> {
 
     /// Requires a running pod on a new volume that is retained and held nothing before. Returns the pod's name.
     fn require_target(&self) -> Result<String, Stop> {
-        let name = self.pod_name("target");
+        let (name, access) = self.target_pod();
         let claim_name = self.journal.target_claim();
         let volume = self.supplied_volume();
 
@@ -373,7 +410,7 @@ impl<'a> Planner<'a> {
         self.require_running(&HelperPod {
             name: &name,
             claim: &claim_name,
-            access: Access::WriteNew,
+            access,
             run_as: self.request.run_as.as_ref(),
             node: self.journal.destination.node.as_deref(),
             volume,
@@ -398,6 +435,15 @@ impl<'a> Planner<'a> {
 
     fn pod_name(&self, role: &str) -> String {
         format!("{}-{role}-{}-{}", self.journal.name(), self.memory.runner, self.memory.attempt)
+    }
+
+    /// With `--run-as`, the pod that writes changes the group of all files. Another must first find that there are none.
+    fn target_pod(&self) -> (String, Access) {
+        if self.request.run_as.is_some() && self.journal.target.is_none() {
+            (self.pod_name("inspect"), Access::Write)
+        } else {
+            (self.pod_name("target"), Access::WriteNew)
+        }
     }
 
     fn source_pod<'b>(&'b self, name: &'b str, claim: &'b str, node: Option<&'b str>) -> HelperPod<'b> {

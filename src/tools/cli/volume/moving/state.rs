@@ -71,6 +71,8 @@ pub(super) struct Memory {
     pub may_be_restored: bool,
     /// What the new volume held at first, once it has been inspected.
     pub target_content: Option<Content>,
+    /// The source may hold files that the copy lacks, because they cannot be read.
+    pub source_has_unread_files: bool,
     /// The tasks that this attempt has completed.
     pub completed: Vec<Task>,
 }
@@ -157,6 +159,11 @@ pub(super) enum Refusal {
     TargetNotEmpty(String),
     #[error("the new volume {0} or its claim was deleted")]
     TargetLost(String),
+    #[error(
+        "its old volume, which held the record of the move, was deleted; the data is in volume {volume}: create the claim \
+         with that volumeName, and delete the admission policy {policy} and its binding"
+    )]
+    SourceDeleted { volume: String, policy: String },
     #[error("another claim of its name was created, with volume {0}; delete that claim")]
     NameTaken(String),
     #[error(

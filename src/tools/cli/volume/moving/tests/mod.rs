@@ -4,9 +4,10 @@ use super::journal::{JOURNAL_ANNOTATION, MOVE_LABEL, Phase};
 use super::plan::plan;
 use super::state::{Content, Memory, Outcome, Refusal, Request, Step, Task};
 use crate::volume::api::{Kind, Write};
+use raftsman_api::volumes::DIRECTORY_CREATED;
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::At;
-use raftsman_backup::volumes::BACKUP_ANNOTATION;
+use raftsman_backup::volumes::{BACKUP_ANNOTATION, MOVED_FROM};
 use serde_json::{Value, json};
 use world::{APPLICATION, CLAIM, World};
 
@@ -242,6 +243,58 @@ fn a_restored_move_copies_nothing_and_keeps_both_volumes() {
         assert_eq!(source.text("spec.persistentVolumeReclaimPolicy"), "Retain");
         assert!(volumes.iter().all(|name| world.data.contains_key(name)), "a volume was deleted: {journal:?}");
     });
+}
+
+#[test]
+fn before_the_switch_the_new_volume_says_that_it_has_data_and_whose() {
+    let mut world = World::new(0);
+    let source = world.mounts[APPLICATION].clone();
+    world.edit(Kind::Volume, &source, "metadata.annotations", json!({ MOVED_FROM: "earlier" }));
+    Command::new("first", to_new_class()).run_until(&mut world, |phase| matches!(phase, Phase::Switching { .. }));
+
+    let target = world.get(Kind::Volume, &world.observe().journal.unwrap().target.unwrap().name).unwrap();
+    let predecessors = format!("{},earlier", meta::uid(world.get(Kind::Volume, &source).unwrap()));
+    assert_eq!(meta::annotation(target, MOVED_FROM), Some(predecessors.as_str()));
+    assert_eq!(meta::annotation(target, DIRECTORY_CREATED), Some("true"));
+}
+
+#[test]
+fn a_switch_whose_source_is_deleted_is_not_reported_as_done() {
+    let mut world = World::new(0);
+    let source = world.mounts[APPLICATION].clone();
+    let mut command = Command::new("first", to_new_class());
+    command.run_until(&mut world, |phase| matches!(phase, Phase::Switching { .. }));
+    command.advance(&mut world);
+
+    world.objects.remove(&(Kind::Volume, source));
+
+    assert!(matches!(command.finish(&mut world), Err(Refusal::SourceDeleted { .. })));
+}
+
+#[test]
+fn a_supplied_volume_gets_no_group_before_it_is_found_empty() {
+    let request = Request { run_as: Some("7:7".parse().unwrap()), ..to_new_class() };
+    let mut world = World::new(0);
+    assert_eq!(run(&mut world.clone(), "first", request.clone()), Ok(Outcome::Moved));
+
+    world.supplied_data = u64::MAX;
+    let mut command = Command::new("first", request);
+    while command.advance(&mut world).is_none() {
+        assert!(world.all(Kind::Pod).iter().all(|pod| !pod.has("spec.securityContext.fsGroup")));
+    }
+    assert!(world.observe().journal.unwrap().target_held_files);
+}
+
+#[test]
+fn a_source_with_files_that_could_not_be_read_is_kept() {
+    let mut world = World::new(0);
+    let source = world.mounts[APPLICATION].clone();
+    let mut command = Command::new("first", to_new_class());
+    command.memory.source_has_unread_files = true;
+
+    assert_eq!(command.finish(&mut world), Ok(Outcome::Moved));
+    world.settle();
+    assert!(world.data.contains_key(&source));
 }
 
 #[test]
