@@ -1,5 +1,5 @@
 //! PostgreSQL on a local-path volume is backed up to a real object store while it commits rows, and restored onto new hosts.
-//! Its node, the leader and the store are each killed during a backup, and again during the restore.
+//! Its node, the leader and the store are each killed during a backup, during the restore, and during a move.
 
 use crate::cluster::{Cluster, CommandOutput};
 use crate::measurements::Measurements;
@@ -19,6 +19,7 @@ const COMMIT_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Not the host of the object store.
 const NODE: &str = "n2";
+const DESTINATION: &str = "n3";
 const NODE_PORT: u16 = 30432;
 
 /// The pre hook shows that a backup is between its passes, and keeps it there for a moment.
@@ -74,6 +75,19 @@ impl Writer {
         Ok(())
     }
 
+    /// Commits rows for as long as `work` takes.
+    fn during<T>(&self, c: &Cluster, work: impl FnOnce() -> Result<T>) -> Result<T> {
+        let address = address(c)?;
+        self.is_stopped.store(false, SeqCst);
+
+        std::thread::scope(|scope| {
+            scope.spawn(|| self.run(address));
+            let result = work();
+            self.is_stopped.store(true, SeqCst);
+            result
+        })
+    }
+
     /// Returns the rows that are committed, once there are new ones.
     fn wait_for_progress(&self, c: &Cluster) -> Result<u64> {
         let before = self.committed.load(SeqCst);
@@ -101,16 +115,11 @@ pub fn survives_the_loss_of_all_hosts(c: &Cluster, measurements: &mut Measuremen
 
     let with_passphrase = format!("--passphrase-file {}", passphrase.display());
     let writer = Writer::default();
-    let address = address(c)?;
-    let rows_before_backup = std::thread::scope(|scope| {
-        scope.spawn(|| writer.run(address));
-        let result = interrupt_backups(c, &writer, &mut store).and_then(|()| {
-            let rows = writer.wait_for_progress(c)?;
-            c.raftsman(&format!("backup {} --with-keys {with_passphrase}", file.display()))?.ok()?;
-            Ok(rows)
-        });
-        writer.is_stopped.store(true, SeqCst);
-        result
+    let rows_before_backup = writer.during(c, || {
+        interrupt_backups(c, &writer, &mut store)?;
+        let rows = writer.wait_for_progress(c)?;
+        c.raftsman(&format!("backup {} --with-keys {with_passphrase}", file.display()))?.ok()?;
+        Ok(rows)
     })?;
 
     drop(section);
@@ -132,12 +141,19 @@ pub fn survives_the_loss_of_all_hosts(c: &Cluster, measurements: &mut Measuremen
     interrupt_restore(c, &mut store)?;
     c.raftsman("restore --volumes")?.ok()?;
 
-    let counts = query(c, "SELECT count(*) FROM numbers UNION ALL SELECT max(n) FROM numbers")?;
+    let rows = count_rows(c)?;
     measurements.add("restore of PostgreSQL through three faults", start.elapsed());
-    let [count, highest] = &counts[..] else { anyhow::bail!("unexpected result: {counts:?}") };
-    ensure!(count == highest, "{count} rows, but the highest is {highest}");
-    ensure!(count.parse::<u64>()? >= rows_before_backup, "{count} rows, but {rows_before_backup} preceded the backup");
-    ensure!(checksum()? == ballast, "the large file differs");
+    ensure!(rows >= rows_before_backup, "{rows} rows, but {rows_before_backup} preceded the backup");
+    ensure!(checksum()? == ballast, "the large file differs after the restore");
+
+    writer.committed.store(rows, SeqCst);
+    let committed = writer.during(c, || {
+        interrupt_move(c, &mut store)?;
+        writer.wait_for_progress(c)
+    })?;
+    let rows = count_rows(c)?;
+    ensure!(rows >= committed, "{rows} rows after the move, but {committed} were committed");
+    ensure!(checksum()? == ballast, "the large file differs after the move");
 
     c.k("delete statefulset/ledger service/ledger pvc/data-ledger-0 --timeout=90s").map(drop)
 }
@@ -218,6 +234,49 @@ fn interrupt_restore(c: &Cluster, store: &mut SeaweedFs) -> Result<()> {
     store.kill();
     ensure!(!directory.exists(), "the volume appeared although the store was killed");
     store.resume(c)
+}
+
+/// Kills the destination's node during the first copy, and the leader, the store and the command while the pod is stopped.
+fn interrupt_move(c: &Cluster, store: &mut SeaweedFs) -> Result<()> {
+    c.k(r#"patch statefulset ledger -p {"spec":{"template":{"spec":{"nodeSelector":null}}}}"#)?;
+    c.k("rollout status statefulset/ledger --timeout=120s")?;
+
+    let line = format!("volume move data-ledger-0 --node {DESTINATION}");
+    let mut command = c.raftsman_command(&line).stdout(Stdio::null()).spawn()?;
+    let injected = inject_move_faults(c, store);
+    // It may have given up already.
+    let _ = command.kill();
+    command.wait()?;
+    injected?;
+
+    c.raftsman(&line)?.ok()?;
+    c.wait("the pod runs on the new volume", TIMEOUT, || Ok(c.field("pod ledger-0", ".spec.nodeName")? == DESTINATION))
+        .map(drop)
+}
+
+fn inject_move_faults(c: &Cluster, store: &mut SeaweedFs) -> Result<()> {
+    let volumes = c.dir().join(DESTINATION).join("node/local-path");
+    c.wait("the first copy writes files", TIMEOUT, || {
+        Ok(std::fs::read_dir(&volumes)?.flatten().any(|volume| volume.path().join("ballast").exists()))
+    })?;
+    c.host("kill", DESTINATION)?;
+    c.host("start", DESTINATION)?;
+
+    let leader = c.leader()?;
+    c.wait("the pod is being stopped", TIMEOUT, || Ok(c.field("pvc data-ledger-0", ".status.phase")? == "Lost"))?;
+    c.host("kill", &leader)?;
+    store.kill();
+    c.host("start", &leader)?;
+    c.wait_for_masters(&c.masters()).map(drop)
+}
+
+/// Fails unless the rows count from 1 without a gap.
+fn count_rows(c: &Cluster) -> Result<u64> {
+    let counts = query(c, "SELECT count(*) FROM numbers UNION ALL SELECT max(n) FROM numbers")?;
+    let [count, highest] = &counts[..] else { anyhow::bail!("unexpected result: {counts:?}") };
+    ensure!(count == highest, "{count} rows, but the highest is {highest}");
+
+    Ok(count.parse()?)
 }
 
 fn address(c: &Cluster) -> Result<SocketAddr> {

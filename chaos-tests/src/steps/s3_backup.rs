@@ -50,7 +50,8 @@ fn restore_all_masters(
         "bucket": BUCKET, "prefix": "prod+1/é", "endpoint": endpoint, "region": "us-east-1", "caFile": ca_file,
         "credentialsFile": credentials,
     });
-    let configured = BackupSection::add(c, &json!({ "passphraseFile": passphrase, "s3": s3 }))?;
+    // The restored cluster waits for the original's lease, which is short if the interval is.
+    let configured = BackupSection::add(c, &json!({ "every": "1m", "passphraseFile": passphrase, "s3": s3 }))?;
 
     let pods = || c.k("-n kept get pods -ojsonpath={..containerID}");
     let pods_before = pods()?;

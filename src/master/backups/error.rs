@@ -1,5 +1,6 @@
 //! Why a scheduled backup failed. The messages go to the log and to `raftsman status`.
 
+use crate::volumes::VolumeError;
 use raftsman_backup::BackupError;
 use raftsman_pki::PkiError;
 use raftsman_s3::S3Error;
@@ -40,6 +41,8 @@ pub(crate) enum KeyError {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LocalError {
     #[error(transparent)]
+    Lease(Box<VolumeError>),
+    #[error(transparent)]
     Keys(#[from] KeyError),
     /// The directory cannot be listed, or its disk has too little space.
     #[error(transparent)]
@@ -55,6 +58,8 @@ pub(crate) enum LocalError {
 /// A failure of the backups in the S3 bucket.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BucketError {
+    #[error(transparent)]
+    Lease(Box<VolumeError>),
     #[error(transparent)]
     Open(S3Error),
     #[error("failed to list backups: {0}")]

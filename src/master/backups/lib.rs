@@ -8,6 +8,7 @@ mod content;
 mod directory;
 mod error;
 mod key_file;
+mod lease;
 mod local;
 mod plan;
 mod s3;
@@ -38,6 +39,7 @@ use s3::S3Backups;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::{JoinError, JoinSet};
+use volumes::Root;
 
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -48,7 +50,10 @@ const QUORUM_RETRY_DELAY: Duration = Duration::from_secs(5);
 pub struct ScheduledBackups {
     local: Option<LocalBackups>,
     s3: Option<S3Backups>,
-    status: Arc<BackupStatus>,
+    /// The places that a restored copy of the cluster can reach too.
+    shared_roots: Vec<Root>,
+    interval: Duration,
+    context: Context,
 }
 
 /// Dependencies shared by both destinations.
@@ -82,11 +87,14 @@ impl ScheduledBackups {
     ) -> Self {
         let backup = config.backup.clone().unwrap_or_default();
         let status = Arc::new(BackupStatus::new(clock.clone(), backup.interval()));
+        let context = Context { store, clock, status, tasks };
+        let interval = backup.interval();
         if !backup.is_enabled() {
-            return Self { local: None, s3: None, status };
+            return Self { local: None, s3: None, shared_roots: Vec::new(), interval, context };
         }
 
-        let context = Context { store, clock, status: status.clone(), tasks };
+        let shared_roots =
+            backup.dir.clone().map(Root::Dir).into_iter().chain(backup.s3.clone().map(Root::S3)).collect();
         let mut policy = Policy::from_config(&backup);
         if backup.covers_volumes() {
             // A backup follows each one of the volumes, which keeps the schedule. This is for when those are late.
@@ -104,9 +112,10 @@ impl ScheduledBackups {
         let directory = Directory::new(config, backup.dir, limits);
         let local =
             LocalBackups::new(context.clone(), Content { source: source.clone(), encryption }, directory, policy);
-        let s3 = backup.s3.map(|s3| S3Backups::new(context, Content { source, encryption: configured }, s3, policy));
+        let s3 =
+            backup.s3.map(|s3| S3Backups::new(context.clone(), Content { source, encryption: configured }, s3, policy));
 
-        Self { local: Some(local), s3, status }
+        Self { local: Some(local), s3, shared_roots, interval, context }
     }
 
     /// The passphrases that this master's scheduled backups may have, as far as their files can be read.
@@ -117,7 +126,7 @@ impl ScheduledBackups {
     }
 
     pub fn status(&self) -> Arc<BackupStatus> {
-        self.status.clone()
+        self.context.status.clone()
     }
 
     /// Starts the tasks. They run until the result is dropped.
@@ -128,6 +137,9 @@ impl ScheduledBackups {
         }
         if let Some(s3) = self.s3 {
             tasks.spawn_boxed(async move { restart_on_panic("s3-backups", || s3.clone().run()).await });
+        }
+        for root in self.shared_roots {
+            tasks.spawn_boxed(lease::keep(self.context.clone(), root, self.interval));
         }
         tasks
     }

@@ -3,9 +3,10 @@
 use crate::content::{Content, KeyMaterial};
 use crate::directory::{Directory, GuardedWriter};
 use crate::error::{FileError, LocalError};
+use crate::lease::Holder;
 use crate::plan::{Plan, Policy, Stored, elapsed, plan};
 use crate::status::Destination;
-use crate::volumes::{KnownRun, runs_changed};
+use crate::volumes::{KnownRun, Root, runs_changed};
 use crate::{Context, QUORUM_RETRY_DELAY, blocking};
 use raftsman_backup::{BackupFile, BackupNames, write_file, write_view};
 use raftsman_master_base::ClusterIdentity;
@@ -100,6 +101,15 @@ impl LocalBackups {
         }
 
         let Some(view) = self.context.linearizable_view().await else { return Ok(QUORUM_RETRY_DELAY) };
+
+        if self.directory.is_configured {
+            let root = Root::Dir(self.directory.path.clone());
+            let wait = Holder::of(&view).time_until_writable(&root, self.context.clock.time()).await;
+            let wait = wait.map_err(|error| LocalError::Lease(Box::new(error)))?;
+            if !wait.is_zero() {
+                return Ok(wait);
+            }
+        }
 
         // First, because they may take the space for the next backup.
         let removed = self.delete(std::mem::take(&mut scan.abandoned)).await;

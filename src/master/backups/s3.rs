@@ -5,9 +5,10 @@
 
 use crate::content::{Content, KeyMaterial};
 use crate::error::{BucketError, Defect, VerifyError};
+use crate::lease::Holder;
 use crate::plan::{Plan, Policy, Stored, plan};
 use crate::status::Destination;
-use crate::volumes::{KnownRun, runs_changed};
+use crate::volumes::{KnownRun, Root, runs_changed};
 use crate::{Context, QUORUM_RETRY_DELAY, blocking};
 use bytes::Bytes;
 use jiff::Timestamp;
@@ -110,6 +111,13 @@ impl S3Backups {
     /// Uploads a backup if one is due, then applies retention. Returns the time until the next call.
     pub(crate) async fn run_once(&mut self) -> Result<Duration, BucketError> {
         let Some((directory, created)) = self.series().await else { return Ok(QUORUM_RETRY_DELAY) };
+        let holder = Holder::of(&self.context.store.view());
+        let wait = holder.time_until_writable(&Root::S3(self.config.clone()), self.context.clock.time()).await;
+        let wait = wait.map_err(|error| BucketError::Lease(Box::new(error)))?;
+        if !wait.is_zero() {
+            return Ok(wait);
+        }
+
         let config = self.config.clone();
         let bucket = blocking(move || Bucket::open(&config, Timeouts::default()).map_err(BucketError::Open)).await?;
 

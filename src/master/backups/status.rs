@@ -64,6 +64,11 @@ impl BackupStatus {
         }
     }
 
+    /// The time of the newest good backup that this master knows of.
+    pub(crate) fn newest(&self, destination: Destination) -> Option<Timestamp> {
+        self.destinations.lock().get(&destination)?.newest
+    }
+
     /// Empty if backups are disabled.
     pub fn ages(&self) -> Vec<BackupAge> {
         let max_age = max_age(self.interval);

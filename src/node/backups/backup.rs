@@ -7,7 +7,7 @@
 //! [`Backup::copy`] takes any directory. A volume that can present a still image of itself needs only that one call.
 
 use crate::error::JobError;
-use crate::hooks::{self, Phase};
+use crate::hooks::HookOutcome;
 use crate::scan::{Baseline, Survey};
 use crate::workspace::{VOLUME, Workspace};
 use crate::{Node, on_path};
@@ -96,19 +96,17 @@ impl Backup<'_> {
         }
 
         // Whatever happens from here on, the post hooks must run.
-        let pods = self.running_pods().await;
-        let pre_failure = hooks::run_all(&*self.node.pods, &pods, Phase::Pre).await;
-        let post_hooks = hooks::run_all(&*self.node.pods, &pods, Phase::Post);
+        let budget = self.job.hook_budget_ms.map_or(Duration::MAX, Duration::from_millis);
+        let hooks = self.node.hooks.start(self.running_pods().await, budget).await;
 
         if let Some(surveys) = self.surveys_if_unchanged(&first).await {
-            let post_failure = post_hooks.await;
-            return Ok(result(first, &surveys, pre_failure.or(post_failure)));
+            return Ok(result(first, &surveys, None, hooks.finish().await));
         }
 
         let mut second_pass = pin!(self.second_pass(&first));
         let mut finished = None;
         let held = self.while_frozen(async { finished = Some((&mut second_pass).await) }).await;
-        let post_failure = post_hooks.await;
+        let hooks = hooks.finish().await;
 
         let second = match finished {
             Some(second) => second?,
@@ -116,8 +114,7 @@ impl Backup<'_> {
         };
         let surveys = self.mark_changed().await?;
 
-        let inconsistency = held.err().map(|inconsistency| inconsistency.to_string());
-        Ok(result(second, &surveys, pre_failure.or(inconsistency).or(post_failure)))
+        Ok(result(second, &surveys, held.err(), hooks))
     }
 
     async fn second_pass(&self, first: &[VolumeSnapshot]) -> Result<Vec<VolumeSnapshot>, JobError> {
@@ -155,8 +152,8 @@ impl Backup<'_> {
         Ok(VolumeSnapshot {
             id: snapshot_id,
             bytes: total_bytes_processed,
-            has_sparse_files: false,
             incompleteness: output.incompleteness.unwrap_or_default(),
+            ..VolumeSnapshot::default()
         })
     }
 
@@ -243,10 +240,21 @@ impl Backup<'_> {
     }
 }
 
-fn result(mut snapshots: Vec<VolumeSnapshot>, surveys: &[Survey], inconsistency: Option<String>) -> VolumeBackupResult {
+fn result(
+    mut snapshots: Vec<VolumeSnapshot>,
+    surveys: &[Survey],
+    inconsistency: Option<Inconsistency>,
+    hooks: HookOutcome,
+) -> VolumeBackupResult {
     for (snapshot, survey) in snapshots.iter_mut().zip(surveys) {
         snapshot.has_sparse_files = survey.has_sparse_files;
+        snapshot.disk_bytes = survey.disk_bytes;
     }
 
-    VolumeBackupResult { snapshots, inconsistency: inconsistency.unwrap_or_default() }
+    VolumeBackupResult {
+        snapshots,
+        inconsistency: inconsistency.map(|inconsistency| inconsistency.to_string()).unwrap_or_default(),
+        hook_failure: hooks.failure.unwrap_or_default(),
+        hook_time_ms: hooks.time.as_millis() as u64,
+    }
 }

@@ -1,16 +1,32 @@
 //! Velero's backup hooks: commands in a pod's annotations that run before and after the instant of a backup.
+//!
+//! A pre hook may lock a database, which only the post hook unlocks. The post hook is therefore recorded on disk first, and
+//! the next agent runs what this one could not. It may thus run twice, or without its pre hook.
 
+use crate::on_path;
 use bytes::Bytes;
+use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_apimachinery::duration;
 use raftsman_runtime::interface::{AttachIo, ExecRequest, Pods, RuntimeError};
+use raftsman_util::atomic_file::{self, Durability, PRIVATE_MODE};
+use serde::{Deserialize, Serialize};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::mpsc;
+use std::{fs, io};
+use tokio::sync::{OnceCell, mpsc};
+use tokio::time::Instant;
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The backups of other volumes wait for a hook.
 const MAX_TIMEOUT: Duration = Duration::from_secs(600);
 const MAX_OUTPUT_BYTES: usize = 300;
+
+/// In the work directory: the post hooks that are still to run, by the pod's UID.
+const PENDING: &str = "hooks";
+/// The wait while an earlier agent's pod is frozen.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Phase {
@@ -18,12 +34,25 @@ pub(crate) enum Phase {
     Post,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Hook {
     container: String,
     command: Vec<String>,
     timeout: Duration,
     ignores_errors: bool,
+}
+
+/// Runs a command in a pod.
+#[async_trait::async_trait]
+pub(crate) trait Exec: Send + Sync {
+    async fn exec(&self, uid: &str, request: ExecRequest, io: AttachIo) -> Result<i32, RuntimeError>;
+}
+
+#[async_trait::async_trait]
+impl Exec for Arc<dyn Pods> {
+    async fn exec(&self, uid: &str, request: ExecRequest, io: AttachIo) -> Result<i32, RuntimeError> {
+        Pods::exec(&**self, uid, request, io).await
+    }
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -68,7 +97,7 @@ impl Hook {
         })
     }
 
-    async fn run(&self, pods: &dyn Pods, uid: &str) -> Result<(), HookError> {
+    async fn run(&self, pods: &dyn Exec, uid: &str, limit: Duration) -> Result<(), HookError> {
         let container = self.container.clone();
         let request = ExecRequest { container, command: self.command.clone(), tty: false, outlives_agent: false };
         let (stderr, mut chunks) = mpsc::channel::<Bytes>(16);
@@ -84,8 +113,8 @@ impl Hook {
         };
 
         let exec = futures::future::join(pods.exec(uid, request, io), collect);
-        let (code, output) =
-            tokio::time::timeout(self.timeout, exec).await.map_err(|_| HookError::TimedOut(self.timeout))?;
+        let timeout = self.timeout.min(limit);
+        let (code, output) = tokio::time::timeout(timeout, exec).await.map_err(|_| HookError::TimedOut(timeout))?;
         match code? {
             0 => Ok(()),
             code => Err(HookError::Failed { code, output }),
@@ -93,23 +122,164 @@ impl Hook {
     }
 }
 
-/// Runs the hooks of all these pods, also after a failure. Returns the first failure that is not to be ignored.
-pub(crate) async fn run_all(runtime: &dyn Pods, pods: &[std::sync::Arc<Pod>], phase: Phase) -> Option<String> {
-    let mut failure = None;
-    for pod in pods {
-        let Some(hook) = Hook::of(pod, phase) else { continue };
-        let name = pod.metadata.name.as_deref().unwrap_or_default();
-        let Err(error) = hook.run(runtime, pod.metadata.uid.as_deref().unwrap_or_default()).await else { continue };
+/// Runs the hooks of a node's backups.
+pub(crate) struct HookRunner {
+    runtime: Box<dyn Exec>,
+    directory: PathBuf,
+    /// Set once an earlier agent's post hooks have run.
+    recovered: OnceCell<()>,
+}
 
-        if hook.ignores_errors {
-            tracing::info!(pod = name, ?phase, %error, "ignoring a failed backup hook");
-        } else {
-            let phase = if phase == Phase::Pre { "pre" } else { "post" };
-            failure.get_or_insert(format!("the {phase} hook of pod {name} failed: {error}"));
-        }
+/// The hooks of one backup, between its two phases.
+pub(crate) struct StartedHooks<'a> {
+    runner: &'a HookRunner,
+    pods: Vec<Arc<Pod>>,
+    budget: Duration,
+    outcome: HookOutcome,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct HookOutcome {
+    /// The first that is not to be ignored.
+    pub(crate) failure: Option<String>,
+    pub(crate) time: Duration,
+}
+
+fn uid(pod: &Pod) -> &str {
+    pod.metadata.uid.as_deref().unwrap_or_default()
+}
+
+impl HookRunner {
+    pub(crate) fn new(runtime: Box<dyn Exec>, work_dir: &Path) -> Self {
+        Self { runtime, directory: work_dir.join(PENDING), recovered: OnceCell::new() }
     }
 
-    failure
+    /// Runs the post hooks that an earlier agent has left, once.
+    pub(crate) async fn recover(&self) {
+        let run_pending = || async {
+            match on_path(&self.directory, read_pending).await {
+                Ok(pending) => drop(join_all(pending.iter().map(|(uid, hook)| self.run_late(uid, hook))).await),
+                Err(error) => tracing::warn!(%error, "failed to read the post hooks of interrupted backups"),
+            }
+        };
+        self.recovered.get_or_init(run_pending).await;
+    }
+
+    async fn run_late(&self, uid: &str, hook: &Hook) {
+        let deadline = Instant::now() + MAX_TIMEOUT;
+        let result = loop {
+            match hook.run(&*self.runtime, uid, MAX_TIMEOUT).await {
+                Err(HookError::Exec(error)) if error.is_transient() && Instant::now() < deadline => {
+                    tokio::time::sleep(RETRY_DELAY).await;
+                }
+                result => break result,
+            }
+        };
+
+        match result {
+            Ok(()) => tracing::info!(pod = uid, "ran the post hook of an interrupted backup"),
+            Err(error) => tracing::warn!(pod = uid, %error, "the post hook of an interrupted backup failed"),
+        }
+        self.forget(uid).await;
+    }
+
+    /// Runs the pre hooks of these pods, within `budget`. The caller must then finish the result, whatever happens.
+    pub(crate) async fn start(&self, mut pods: Vec<Arc<Pod>>, budget: Duration) -> StartedHooks<'_> {
+        pods.retain(|pod| Hook::of(pod, Phase::Pre).is_some() || Hook::of(pod, Phase::Post).is_some());
+
+        let mut outcome = HookOutcome::default();
+        if let Err(reason) = self.prepare(&pods, budget).await {
+            outcome.failure = Some(format!("the hooks were skipped: {reason}"));
+            join_all(pods.iter().map(|pod| self.forget(uid(pod)))).await;
+            pods.clear();
+        }
+
+        let mut started = StartedHooks { runner: self, pods, budget, outcome };
+        started.run(Phase::Pre, budget).await;
+        started
+    }
+
+    async fn prepare(&self, pods: &[Arc<Pod>], budget: Duration) -> Result<(), String> {
+        if pods.is_empty() {
+            return Ok(());
+        }
+
+        // A late post hook would undo this backup's pre hook.
+        self.recover().await;
+        if budget.is_zero() {
+            return Err("other hooks of this tenant have used up its time in this backup".to_owned());
+        }
+
+        for pod in pods {
+            let Some(hook) = Hook::of(pod, Phase::Post) else { continue };
+            let record = self.directory.join(uid(pod));
+            let recorded = on_path(&record, move |path| {
+                fs::create_dir_all(path.parent().unwrap_or(path))?;
+                atomic_file::write(path, &serde_json::to_vec(&hook)?, PRIVATE_MODE, Durability::Durable)
+            });
+            recorded.await.map_err(|error| error.to_string())?;
+        }
+        Ok(())
+    }
+
+    async fn forget(&self, uid: &str) {
+        // A record that stays only makes the next agent run the hook again.
+        let _ = tokio::fs::remove_file(self.directory.join(uid)).await;
+    }
+}
+
+impl StartedHooks<'_> {
+    /// Runs the post hooks, also after a failure. They get some time even if the pre hooks have used up the budget.
+    pub(crate) async fn finish(mut self) -> HookOutcome {
+        let limit = self.budget.saturating_sub(self.outcome.time).max(DEFAULT_TIMEOUT);
+        self.run(Phase::Post, limit).await;
+
+        join_all(self.pods.iter().map(|pod| self.runner.forget(uid(pod)))).await;
+        self.outcome
+    }
+
+    /// All pods' hooks run at once, so that the time does not grow with their number.
+    async fn run(&mut self, phase: Phase, limit: Duration) {
+        let start = Instant::now();
+        let runs = self.pods.iter().map(|pod| run_hook(&*self.runner.runtime, pod, phase, limit));
+        let failure = join_all(runs).await.into_iter().flatten().next();
+
+        self.outcome.failure = self.outcome.failure.take().or(failure);
+        self.outcome.time += start.elapsed();
+    }
+}
+
+/// Returns a failure that is not to be ignored.
+async fn run_hook(runtime: &dyn Exec, pod: &Pod, phase: Phase, limit: Duration) -> Option<String> {
+    let hook = Hook::of(pod, phase)?;
+    let name = pod.metadata.name.as_deref().unwrap_or_default();
+    let error = hook.run(runtime, uid(pod), limit).await.err()?;
+
+    if hook.ignores_errors {
+        tracing::info!(pod = name, ?phase, %error, "ignoring a failed backup hook");
+        return None;
+    }
+
+    let phase = if phase == Phase::Pre { "pre" } else { "post" };
+    Some(format!("the {phase} hook of pod {name} failed: {error}"))
+}
+
+fn read_pending(directory: &Path) -> io::Result<Vec<(String, Hook)>> {
+    let entries = match fs::read_dir(directory) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries?,
+    };
+
+    let mut pending = Vec::new();
+    for entry in entries {
+        let entry = entry?;
+        match serde_json::from_slice(&fs::read(entry.path())?) {
+            Ok(hook) => pending.push((entry.file_name().to_string_lossy().into_owned(), hook)),
+            // It was being written, so its pre hook has not run.
+            Err(_) => fs::remove_file(entry.path())?,
+        }
+    }
+    Ok(pending)
 }
 
 #[cfg(test)]
@@ -121,6 +291,54 @@ mod tests {
         let pod =
             json!({ "metadata": { "annotations": annotations }, "spec": { "containers": [{ "name": "first" }] } });
         Hook::of(&serde_json::from_value(pod).unwrap(), phase)
+    }
+
+    /// Records the commands. `hang` never ends.
+    #[derive(Clone, Default)]
+    struct Commands(Arc<parking_lot::Mutex<Vec<String>>>);
+
+    #[async_trait::async_trait]
+    impl Exec for Commands {
+        async fn exec(&self, uid: &str, request: ExecRequest, _: AttachIo) -> Result<i32, RuntimeError> {
+            self.0.lock().push(format!("{uid} {}", request.command[0]));
+            if request.command == ["hang"] { std::future::pending().await } else { Ok(0) }
+        }
+    }
+
+    fn pods(pre_hook: &str) -> Vec<Arc<Pod>> {
+        let annotations =
+            json!({ "pre.hook.backup.velero.io/command": pre_hook, "post.hook.backup.velero.io/command": "unlock" });
+        let metadata = json!({ "name": "db", "uid": "u", "annotations": annotations });
+        let pod = json!({ "metadata": metadata, "spec": { "containers": [{ "name": "first" }] } });
+        vec![Arc::new(serde_json::from_value(pod).unwrap())]
+    }
+
+    #[tokio::test]
+    async fn the_next_agent_runs_only_the_post_hook_that_is_owed() {
+        let work_dir = tempfile::tempdir().unwrap();
+        let commands = Commands::default();
+        let agent = || HookRunner::new(Box::new(commands.clone()), work_dir.path());
+
+        drop(agent().start(pods("lock"), Duration::MAX).await);
+        let outcome = agent().start(pods("lock"), Duration::MAX).await.finish().await;
+        agent().recover().await;
+
+        assert_eq!(outcome.failure, None);
+        assert_eq!(*commands.0.lock(), ["u lock", "u unlock", "u lock", "u unlock"]);
+    }
+
+    #[tokio::test]
+    async fn the_budget_ends_a_pre_hook_but_not_its_post_hook() {
+        let work_dir = tempfile::tempdir().unwrap();
+        let commands = Commands::default();
+        let runner = HookRunner::new(Box::new(commands.clone()), work_dir.path());
+
+        let cut = runner.start(pods("hang"), Duration::from_millis(1)).await.finish().await;
+        let skipped = runner.start(pods("lock"), Duration::ZERO).await.finish().await;
+
+        assert_eq!(cut.failure.unwrap(), "the pre hook of pod db failed: it did not end within 1ms");
+        assert!(skipped.failure.unwrap().contains("used up its time"));
+        assert_eq!(*commands.0.lock(), ["u hang", "u unlock"]);
     }
 
     #[test]

@@ -2,12 +2,13 @@
 //!
 //! A job lasts as long as its gRPC stream, which also carries restic's requests to the leader. The node thus holds neither
 //! the storage's credentials nor the passphrase, only the passwords of its job's repositories. It keeps no record of
-//! backups, and decides nothing about schedules or retention.
+//! finished backups, and decides nothing about schedules or retention.
 
 mod backup;
 mod error;
 mod hooks;
 mod relay;
+mod reserve;
 mod restore;
 mod scan;
 mod service;
@@ -17,6 +18,7 @@ mod workspace;
 pub use service::VolumeJobService;
 
 use error::JobError;
+use hooks::HookRunner;
 use k8s_openapi::api::core::v1::PersistentVolume;
 use parking_lot::RwLock;
 use raftsman_api::volumes::directory_node;
@@ -24,6 +26,7 @@ use raftsman_node_objects::cache::ObjectCache;
 use raftsman_node_volumes::{DirectoryState, VolumeHost};
 use raftsman_proto::v1::JobVolume;
 use raftsman_runtime::interface::Pods;
+use reserve::DiskReserve;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -34,6 +37,8 @@ struct Node {
     volumes: Arc<VolumeHost>,
     cache: Arc<RwLock<ObjectCache>>,
     pods: Arc<dyn Pods>,
+    reserve: DiskReserve,
+    hooks: HookRunner,
 }
 
 /// A job's volume, as this node knows it now.

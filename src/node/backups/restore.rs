@@ -25,12 +25,13 @@ pub(crate) struct Job {
     has_sparse_files: bool,
     token: String,
     is_ordered: bool,
+    disk_bytes: u64,
 }
 
 impl Job {
     pub(crate) fn new(job: VolumeRestoreJob) -> Option<Self> {
-        let VolumeRestoreJob { volume, has_sparse_files, token, is_ordered } = job;
-        Some(Self { volume: volume?, has_sparse_files, token, is_ordered })
+        let VolumeRestoreJob { volume, has_sparse_files, token, is_ordered, disk_bytes } = job;
+        Some(Self { volume: volume?, has_sparse_files, token, is_ordered, disk_bytes })
     }
 
     /// The outcome, if nothing is to be written.
@@ -58,9 +59,15 @@ pub(crate) async fn run(
     }
 
     let restoring = node.volumes.begin_restore(&local.object);
-    cancel.run_until_cancelled(download(workspace, job)).await.unwrap_or(Err(JobError::Cancelled))?;
+    let scratch = workspace.scratch();
+    node.reserve.check(&scratch, job.disk_bytes).await?;
+    tokio::select! {
+        downloaded = download(workspace, job) => downloaded?,
+        error = node.reserve.reached(&scratch) => return Err(error),
+        () = cancel.cancelled() => return Err(JobError::Cancelled),
+    }
 
-    let staged = workspace.scratch().join(VOLUME.trim_start_matches('/'));
+    let staged = scratch.join(VOLUME.trim_start_matches('/'));
     on_path(&staged, sync_directory).await?;
 
     // Meanwhile someone may have mounted the volume's disk, or accepted its loss.
@@ -121,8 +128,13 @@ mod tests {
 
     #[test]
     fn only_a_volume_without_data_is_written_and_a_lost_one_only_on_an_order() {
-        let job =
-            |is_ordered| Job { volume: JobVolume::default(), has_sparse_files: false, token: "t".into(), is_ordered };
+        let job = |is_ordered| Job {
+            volume: JobVolume::default(),
+            has_sparse_files: false,
+            token: "t".into(),
+            is_ordered,
+            disk_bytes: 0,
+        };
 
         for job in [job(false), job(true)] {
             assert_eq!(job.settled(DirectoryState::Absent, Some("t")), None);

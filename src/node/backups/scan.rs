@@ -42,6 +42,8 @@ pub(crate) struct Baseline {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Survey {
     pub(crate) has_sparse_files: bool,
+    /// The space that a restore of the files needs.
+    pub(crate) disk_bytes: u64,
 }
 
 impl Baseline {
@@ -133,6 +135,9 @@ impl Walk {
             FileType::RegularFile => {
                 let holes = (stat.st_size as u64).saturating_sub(stat.st_blocks as u64 * 512);
                 self.survey.has_sparse_files |= holes >= MIN_HOLE_BYTES;
+                let restored = stat.st_size as u64 - if holes >= MIN_HOLE_BYTES { holes } else { 0 };
+                let links: u64 = stat.st_nlink.max(1) as _;
+                self.survey.disk_bytes = self.survey.disk_bytes.saturating_add(restored / links);
 
                 if self.on_change == OnChange::Mark && self.has_changed(&stat) {
                     update_ctime(parent, name, &stat)?;
@@ -227,7 +232,10 @@ mod tests {
         let modified = new.metadata().unwrap().modified().unwrap();
 
         let before_walk = next_tick();
-        assert_eq!(walk(root.path(), threshold, OnChange::Mark), (true, Survey { has_sparse_files: true }));
+        assert_eq!(
+            walk(root.path(), threshold, OnChange::Mark),
+            (true, Survey { has_sparse_files: true, disk_bytes: 1 })
+        );
 
         assert_eq!([&old, &new, &foreign].map(|path| ctime(path) >= before_walk), [false, true, false]);
         assert_eq!(new.metadata().unwrap().modified().unwrap(), modified);

@@ -1,10 +1,13 @@
 //! The gRPC service `VolumeJobs`.
 
 use crate::error::JobError;
+use crate::hooks::HookRunner;
 use crate::relay::{Outputs, Relay};
+use crate::reserve::DiskReserve;
 use crate::workspace::{Workspace, remove_leftovers};
 use crate::{Node, backup, restore};
 use parking_lot::{Mutex, RwLock};
+use raftsman_config::HostConfig;
 use raftsman_node_objects::cache::ObjectCache;
 use raftsman_node_volumes::VolumeHost;
 use raftsman_proto::v1::volume_job_input::Input;
@@ -64,9 +67,23 @@ impl Job {
 }
 
 impl VolumeJobService {
-    pub fn new(name: String, volumes: Arc<VolumeHost>, cache: Arc<RwLock<ObjectCache>>, pods: Arc<dyn Pods>) -> Self {
-        let node = Node { name, volumes, cache, pods };
-        Self(Arc::new(Shared { node, jobs: Mutex::default(), cleaned: OnceCell::new() }))
+    /// Also starts to clean up after the jobs of an earlier agent.
+    pub fn new(
+        config: &HostConfig,
+        volumes: Arc<VolumeHost>,
+        cache: Arc<RwLock<ObjectCache>>,
+        pods: Arc<dyn Pods>,
+    ) -> Self {
+        let hooks = HookRunner::new(Box::new(Arc::clone(&pods)), &volumes.backup_work_dir());
+        let reserve = DiskReserve::new(&config.kubelet);
+        let node = Node { name: config.name.clone(), volumes, cache, pods, reserve, hooks };
+        let shared = Arc::new(Shared { node, jobs: Mutex::default(), cleaned: OnceCell::new() });
+
+        let recovering = Arc::clone(&shared);
+        task::spawn(async move {
+            tokio::join!(recovering.node.hooks.recover(), recovering.clean_up());
+        });
+        Self(shared)
     }
 
     pub fn into_server<I: Interceptor>(self, authorize: I) -> InterceptedService<VolumeJobsServer<Self>, I> {
@@ -128,10 +145,14 @@ impl Shared {
         }
     }
 
-    async fn execute(&self, job: &Job, relay: Arc<Relay>, cancel: &CancellationToken) -> Result<Output, JobError> {
+    async fn clean_up(&self) {
         let work_dir = self.node.volumes.backup_work_dir();
         self.cleaned.get_or_init(|| remove_leftovers(&work_dir)).await;
-        let workspace = Workspace::open(&work_dir, relay).await?;
+    }
+
+    async fn execute(&self, job: &Job, relay: Arc<Relay>, cancel: &CancellationToken) -> Result<Output, JobError> {
+        self.clean_up().await;
+        let workspace = Workspace::open(&self.node.volumes.backup_work_dir(), relay).await?;
 
         let output = match job {
             Job::Backup(job) => backup::run(&self.node, &workspace, job, cancel).await.map(Output::Backup),

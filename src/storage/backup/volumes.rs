@@ -1,6 +1,9 @@
 //! The records of volume backups. They are stored with the cluster's objects, so every backup file says which copies of
 //! volumes existed when it was written. The data itself is in one restic repository per volume.
 
+use jiff::civil::DateTime;
+use jiff::tz::TimeZone;
+use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
 /// The store's table of [`Run`]s, by ID.
@@ -20,6 +23,22 @@ pub const RESTORE_ORDER: &str = "raftsman.io/restore-from";
 /// Annotation of a volume: the [`RestoreStatus`] of its last restore, as JSON.
 pub const RESTORE_STATUS: &str = "raftsman.io/restore-status";
 
+/// Annotation of a volume: the journal of the unfinished move from it, as JSON. Its field `claim` names the user's claim.
+pub const MOVE_JOURNAL: &str = "raftsman.io/volume-move-journal";
+/// Annotation of a volume: the UIDs of the volumes that its data was moved from, separated by commas, the latest first.
+pub const MOVED_FROM: &str = "raftsman.io/moved-from";
+
+/// The format of a [`Run`]'s ID.
+pub const RUN_ID_FORMAT: &str = "%Y%m%dT%H%M%SZ";
+
+/// A restore gives up at most this much recent data for a consistent copy.
+const MAX_CONSISTENT_LAG: SignedDuration = SignedDuration::from_hours(24);
+
+/// The time in a [`Run`]'s ID.
+pub fn run_time(id: &str) -> Option<Timestamp> {
+    Some(DateTime::strptime(RUN_ID_FORMAT, id).ok()?.to_zoned(TimeZone::UTC).ok()?.timestamp())
+}
+
 /// One backup of all volumes. Times are in Unix seconds.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -36,6 +55,7 @@ pub struct Run {
 /// A claim that backups leave out by design.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Uncovered {
+    /// Empty for a volume that names no claim. `claim` is then the volume's own name.
     pub namespace: String,
     pub claim: String,
     pub reason: Exclusion,
@@ -48,6 +68,7 @@ pub enum Exclusion {
     Ephemeral,
     NeverMounted,
     BeingRestored,
+    Released,
 }
 
 impl Exclusion {
@@ -58,6 +79,7 @@ impl Exclusion {
             Self::Ephemeral => "it is an ephemeral volume",
             Self::NeverMounted => "no pod has mounted it yet",
             Self::BeingRestored => "it is being restored",
+            Self::Released => "its volume was released before its first backup",
         }
     }
 }
@@ -102,6 +124,9 @@ pub struct ClaimedVolume {
     pub capacity: String,
     pub access_modes: Vec<String>,
     pub reclaim_policy: String,
+    /// The volume has outlived the claim, whose name another claim may have now.
+    #[serde(default)]
+    pub is_released: bool,
 }
 
 /// The outcome of one [`Run`] for one volume.
@@ -114,6 +139,9 @@ pub struct VolumeCopy {
     pub quality: Quality,
     /// Why it is not consistent.
     pub reason: String,
+    /// That reason is the concern of the workload's owner, not of the administrator.
+    #[serde(default)]
+    pub concerns_workload: bool,
     /// `None` if it is missing.
     pub snapshot: Option<Snapshot>,
 }
@@ -134,12 +162,23 @@ pub struct Snapshot {
     /// The repository's directory or `s3://` URL.
     pub location: String,
     pub bytes: u64,
+    /// The space that a restore needs.
+    #[serde(default)]
+    pub disk_bytes: u64,
     pub has_sparse_files: bool,
 }
 
-/// The copy to restore unless someone names another: the newest consistent one, or else the newest with all files.
+/// The copy to restore unless someone names another: the newest with all files, or a consistent one of the day before it.
+///
+/// A volume whose freeze always runs out keeps its last consistent copy for ever. That may be months old.
 pub fn best_copy<'a>(copies: impl IntoIterator<Item = &'a VolumeCopy>) -> Option<&'a VolumeCopy> {
-    copies.into_iter().filter(|copy| copy.quality.has_all_files()).max_by_key(|&copy| (copy.quality, &copy.run))
+    let whole: Vec<&VolumeCopy> = copies.into_iter().filter(|copy| copy.quality.has_all_files()).collect();
+    let newest = whole.iter().filter_map(|copy| run_time(&copy.run)).max();
+    let is_recent = |copy: &&VolumeCopy| {
+        newest.zip(run_time(&copy.run)).is_none_or(|(newest, time)| newest.duration_since(time) <= MAX_CONSISTENT_LAG)
+    };
+
+    whole.into_iter().filter(is_recent).max_by_key(|&copy| (copy.quality, &copy.run))
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -199,7 +238,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_best_copy_is_consistent_if_any_is_and_never_partial() {
+    fn the_best_copy_is_consistent_if_possible_and_never_partial() {
         let best = |qualities: &[Quality]| {
             let copy = |(run, quality): (usize, &Quality)| VolumeCopy {
                 run: run.to_string(),
@@ -213,5 +252,17 @@ mod tests {
         assert_eq!(best(&[Quality::Consistent, Quality::Consistent, Quality::Inconsistent]).unwrap(), "1");
         assert_eq!(best(&[Quality::Inconsistent, Quality::Inconsistent, Quality::Partial]).unwrap(), "1");
         assert_eq!(best(&[Quality::Partial, Quality::Missing]), None);
+    }
+
+    #[test]
+    fn a_consistent_copy_is_preferred_only_for_a_day() {
+        let copy = |run: &str, quality| VolumeCopy { run: run.into(), quality, ..VolumeCopy::default() };
+        let best = |newest: &str| {
+            let copies = [copy("20260501T060000Z", Quality::Consistent), copy(newest, Quality::Inconsistent)];
+            best_copy(&copies).unwrap().quality
+        };
+
+        assert_eq!(best("20260502T060000Z"), Quality::Consistent);
+        assert_eq!(best("20260502T060001Z"), Quality::Inconsistent);
     }
 }

@@ -1,3 +1,4 @@
+mod lease;
 mod local;
 mod s3;
 
@@ -103,6 +104,7 @@ impl Fixture {
     fn files(&self) -> Vec<String> {
         let entries = std::fs::read_dir(self.path("backups")).into_iter().flatten();
         let mut names: Vec<String> = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
+        names.retain(|name| name != "leases");
         names.sort();
         names
     }

@@ -28,6 +28,9 @@ pub(super) struct Repository {
     pub(super) password: String,
     /// The file in `keys` that the password opens.
     pub(super) key_id: String,
+    /// What its check found. It then stays as it is until its copies have expired, and the volume gets another.
+    #[serde(default)]
+    pub(super) damage: Option<String>,
 }
 
 #[derive(Clone, Default)]

@@ -3,9 +3,11 @@
 use super::catalog::Catalog;
 use k8s_openapi::api::core::v1::{Namespace, PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use raftsman_api::tenant;
 use raftsman_api::volumes::{DeleteOrder, POD_CLAIM_INDEX, directory_node, is_bound_to, was_directory_created};
 use raftsman_backup::volumes::{
-    BACKUP_ANNOTATION, ClaimedVolume, Exclusion, RESTORE_ORDER, RESTORE_STATUS, RestoreStatus, Uncovered, best_copy,
+    BACKUP_ANNOTATION, ClaimedVolume, Exclusion, MOVE_JOURNAL, MOVED_FROM, RESTORE_ORDER, RESTORE_STATUS,
+    RestoreStatus, Uncovered, VolumeCopy, best_copy,
 };
 use raftsman_reconciler::objects::{self, CLAIMS, NAMESPACES, VOLUMES};
 use raftsman_reconciler::pods::is_terminal;
@@ -35,11 +37,13 @@ pub(super) struct PendingRestore {
 pub(super) fn plan(view: &View, catalog: &Catalog) -> Coverage {
     let mut volumes = Vec::new();
     let mut uncovered = Vec::new();
+    let mut bound = BTreeSet::new();
 
     for object in view.list(&CLAIMS, None) {
         let Some(claim) = objects::decode::<PersistentVolumeClaim>(object) else { continue };
         let Some(volume) = bound_volume(view, &claim) else { continue };
         let (namespace, name) = (object.key.namespace(), object.key.name());
+        bound.extend(volume.metadata.name.clone());
 
         match exclusion(view, catalog, &claim, &volume) {
             Some(reason) => uncovered.push(Uncovered { namespace: namespace.into(), claim: name.into(), reason }),
@@ -47,7 +51,68 @@ pub(super) fn plan(view: &View, catalog: &Catalog) -> Coverage {
         }
     }
 
+    for object in view.list(&VOLUMES, None).filter(|object| !bound.contains(object.key.name())) {
+        let Some(volume) = objects::decode::<PersistentVolume>(object).filter(|volume| is_retained(volume)) else {
+            continue;
+        };
+
+        match cover_released(view, catalog, &volume) {
+            Ok(volume) => volumes.push((volume, BTreeSet::new())),
+            Err(claim) => uncovered.push(claim),
+        }
+    }
+
     Coverage { groups: group(volumes), uncovered }
+}
+
+/// Whether a volume that no claim is bound to keeps the data of an earlier one.
+fn is_retained(volume: &PersistentVolume) -> bool {
+    let Some(spec) = &volume.spec else { return false };
+    let has_data = match directory_node(volume) {
+        Some(_) => was_directory_created(volume),
+        None => spec.claim_ref.as_ref().is_some_and(|claim| claim.uid.is_some()),
+    };
+
+    has_data && spec.persistent_volume_reclaim_policy.as_deref() == Some("Retain")
+}
+
+/// A claim's choice is gone with the claim, so its volume is covered only if it was before.
+fn cover_released(view: &View, catalog: &Catalog, volume: &PersistentVolume) -> Result<ClaimedVolume, Uncovered> {
+    let mut described = ClaimedVolume { is_released: true, ..describe(volume) };
+    let last_copy = catalog.copies_of(&described.uid).last();
+    if let Some(VolumeCopy { volume: earlier, .. }) = last_copy {
+        described.namespace.clone_from(&earlier.namespace);
+        described.claim.clone_from(&earlier.claim);
+    }
+
+    let ClaimedVolume { namespace, claim, name, .. } = &described;
+    let claim = if namespace.is_empty() { name } else { claim };
+    let uncovered = |reason| Uncovered { namespace: namespace.clone(), claim: claim.clone(), reason };
+
+    let last_run = catalog.runs.iter().rfind(|run| run.finished.is_some());
+    let had_opted_out = last_run.is_some_and(|run| {
+        run.uncovered.contains(&uncovered(Exclusion::OptedOut)) && last_copy.is_none_or(|copy| copy.run < run.id)
+    });
+
+    if had_opted_out {
+        Err(uncovered(Exclusion::OptedOut))
+    } else if directory_node(volume).is_none() {
+        Err(uncovered(Exclusion::OtherClass))
+    } else if last_copy.is_none() {
+        Err(uncovered(Exclusion::Released))
+    } else if pending_restore(view.epoch(), catalog, volume).is_some() {
+        Err(uncovered(Exclusion::BeingRestored))
+    } else {
+        Ok(described)
+    }
+}
+
+pub(super) fn is_tenant(view: &View, namespace: &str) -> bool {
+    let namespace = objects::get::<Namespace>(view, &Key::new(&NAMESPACES, "", namespace));
+    namespace.is_some_and(|(_, namespace)| {
+        let label = namespace.metadata.labels.as_ref().and_then(|labels| labels.get(tenant::LABEL));
+        tenant::is_tenant(label.map(String::as_str))
+    })
 }
 
 /// A tenant can write any name into a claim, so the volume must confirm it.
@@ -134,18 +199,29 @@ pub(super) fn pending_restore(epoch: u64, catalog: &Catalog, volume: &Persistent
     let copy = match order {
         Some(order) => order.to_owned(),
         None => {
-            let copies = catalog.copies_of(volume.metadata.uid.as_deref()?);
+            let mut copies = lineage(volume).flat_map(|uid| catalog.copies_of(uid));
             let has_ended = status.as_ref().is_some_and(|status| status.phase.is_final());
-            let has_been_copied = copies.iter().any(|copy| copy.epoch == epoch && copy.snapshot.is_some());
+            let has_been_copied = copies.any(|copy| copy.epoch == epoch && copy.snapshot.is_some());
             if has_ended || has_been_copied || !was_directory_created(volume) {
                 return None;
             }
-            best_copy(copies)?.name()
+            copy_to_restore(catalog, volume)?.name()
         }
     };
 
     let status = status.filter(|status| status.copy == copy && !status.phase.is_final());
     Some(PendingRestore { volume: describe(volume), copy, is_ordered: order.is_some(), status })
+}
+
+/// The UIDs of a volume and of those that its data was moved from, the latest first.
+fn lineage(volume: &PersistentVolume) -> impl Iterator<Item = &str> {
+    let earlier = annotation(&volume.metadata, MOVED_FROM).into_iter().flat_map(|uids| uids.split(','));
+    volume.metadata.uid.as_deref().into_iter().chain(earlier)
+}
+
+/// Until a moved claim's new volume has a copy, the old volume's stands in.
+pub(super) fn copy_to_restore<'a>(catalog: &'a Catalog, volume: &PersistentVolume) -> Option<&'a VolumeCopy> {
+    lineage(volume).find_map(|uid| best_copy(catalog.copies_of(uid)))
 }
 
 /// One that came with a backup says nothing about this cluster's nodes.
@@ -160,7 +236,7 @@ pub(super) fn describe(volume: &PersistentVolume) -> ClaimedVolume {
 
     ClaimedVolume {
         namespace: claim.namespace.unwrap_or_default(),
-        claim: claim.name.unwrap_or_default(),
+        claim: moved_claim(volume).or(claim.name).unwrap_or_default(),
         name: volume.metadata.name.clone().unwrap_or_default(),
         uid: volume.metadata.uid.clone().unwrap_or_default(),
         node: directory_node(volume).unwrap_or_default().to_owned(),
@@ -168,7 +244,17 @@ pub(super) fn describe(volume: &PersistentVolume) -> ClaimedVolume {
         capacity: spec.capacity.and_then(|mut capacity| capacity.remove("storage")).unwrap_or_default().0,
         access_modes: spec.access_modes.unwrap_or_default(),
         reclaim_policy: spec.persistent_volume_reclaim_policy.unwrap_or_default(),
+        is_released: false,
     }
+}
+
+/// The user's claim, while a move has bound its volume to a temporary one.
+fn moved_claim(volume: &PersistentVolume) -> Option<String> {
+    let journal: serde_json::Value = serde_json::from_str(annotation(&volume.metadata, MOVE_JOURNAL)?).ok()?;
+    // A volume's manifest may have been copied, with its annotations.
+    let is_own = journal["source"]["name"].as_str() == volume.metadata.name.as_deref();
+
+    journal["claim"].as_str().filter(|_| is_own).map(str::to_owned)
 }
 
 fn annotation<'a>(metadata: &'a ObjectMeta, name: &str) -> Option<&'a str> {

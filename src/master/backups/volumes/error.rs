@@ -1,6 +1,6 @@
 //! Why a backup or restore of volumes failed. The messages go into the records, and from there to people.
 
-use crate::error::FileError;
+use crate::error::{FileError, KeyError};
 use raftsman_restic::ResticError;
 use raftsman_s3::S3Error;
 use raftsman_state::store::StoreError;
@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::task::JoinError;
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum VolumeError {
+pub(crate) enum VolumeError {
     #[error("backups of volumes are off; set backup.volumes on every master")]
     Disabled,
     #[error("backups of volumes need cluster level {0}; finish the upgrade")]
@@ -19,6 +19,13 @@ pub(super) enum VolumeError {
         directory.display()
     )]
     NotShared { directory: PathBuf, master: String },
+    #[error(
+        "the cluster that this one was restored from has run since, so nothing is written to its backups; for a trial, set \
+         backup.enabled: false; otherwise stop that cluster and delete {0}"
+    )]
+    OriginalHasRun(String),
+    #[error("the cluster that this one was restored from may still run; that is known in {0:?}")]
+    OriginalMayRun(Duration),
 
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -39,6 +46,10 @@ pub(super) enum VolumeError {
     NoRepository(String),
     #[error("the snapshot is no longer in {0}; retention may have removed it")]
     NoSnapshot(String),
+    #[error("the repository failed its check: {0}")]
+    Damaged(String),
+    #[error(transparent)]
+    Passphrase(#[from] KeyError),
 
     #[error("node {node}: {message}")]
     Node { node: String, message: String },

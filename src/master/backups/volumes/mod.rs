@@ -12,6 +12,7 @@ mod catalog;
 mod coverage;
 mod error;
 mod job;
+mod maintenance;
 mod operations;
 mod problems;
 mod repository;
@@ -23,15 +24,19 @@ mod storage;
 mod tests;
 
 pub(crate) use catalog::{KnownRun, runs_changed};
+pub(crate) use error::VolumeError;
+pub(crate) use storage::{Root, Storage};
 
+use crate::BackupStatus;
 use crate::directory::Directory;
+use crate::lease::Holder;
 use catalog::Catalog;
-use error::VolumeError;
+use maintenance::Maintainer;
 use raftsman_apiserver::NodeClients;
 use raftsman_apiserver::write::Api;
 use raftsman_backup::volumes::RUNS;
 use raftsman_config::{BackupConfig, HostConfig};
-use raftsman_master_base::{LeaderStatus, tables};
+use raftsman_master_base::{ClusterIdentity, LeaderStatus, tables};
 use raftsman_master_quota::Limits;
 use raftsman_state::store::Store;
 use raftsman_state::{Compare, Op, Outcome, Txn};
@@ -39,7 +44,6 @@ use raftsman_util::panic_guard::restart_on_panic;
 use raftsman_util::task::SpawnBoxed as _;
 use std::sync::Arc;
 use std::time::Duration;
-use storage::{Root, Storage};
 use tokio::task::JoinSet;
 
 /// The cluster level from which masters know the catalog, and nodes the jobs.
@@ -65,6 +69,9 @@ pub struct VolumeBackups {
 struct Leader {
     master: Arc<VolumeBackups>,
     term: u64,
+    maintainer: Maintainer,
+    /// The backups of objects, which retention waits for.
+    object_backups: Arc<BackupStatus>,
 }
 
 impl VolumeBackups {
@@ -80,21 +87,23 @@ impl VolumeBackups {
     }
 
     /// Starts the tasks. They run even if volume backups are off, because a trial restore needs them.
-    pub fn spawn(self: &Arc<Self>, tasks: &mut JoinSet<()>) {
+    pub fn spawn(self: &Arc<Self>, tasks: &mut JoinSet<()>, object_backups: Arc<BackupStatus>) {
         let this = Arc::clone(self);
-        tasks.spawn_boxed(
-            async move { restart_on_panic("volume-backups", || Arc::clone(&this).lead_each_term()).await },
-        );
+        tasks.spawn_boxed(async move {
+            restart_on_panic("volume-backups", || Arc::clone(&this).lead_each_term(Arc::clone(&object_backups))).await
+        });
 
         if self.config.covers_volumes() && matches!(self.root(), Some(Root::Dir(_))) {
             tasks.spawn_boxed(Arc::clone(self).keep_marker());
         }
     }
 
-    async fn lead_each_term(self: Arc<Self>) {
+    async fn lead_each_term(self: Arc<Self>, object_backups: Arc<BackupStatus>) {
         let mut leadership = self.store.leadership();
         while let Ok(Some(term)) = leadership.wait_for(|now| now.leading.is_some()).await.map(|now| now.leading) {
-            let leader = Arc::new(Leader { master: Arc::clone(&self), term });
+            let maintainer = Maintainer::new(Arc::clone(&self.store), term);
+            let object_backups = Arc::clone(&object_backups);
+            let leader = Arc::new(Leader { master: Arc::clone(&self), term, maintainer, object_backups });
             let work = async { tokio::join!(leader.run_backups(), leader.run_restores(), leader.report_problems()) };
 
             tokio::select! {
@@ -130,6 +139,9 @@ impl VolumeBackups {
 
     /// Shows the leader that this master shares `backup.dir` with it.
     async fn keep_marker(self: Arc<Self>) {
+        // A master that starts empty learns only from the leader that its cluster was restored.
+        ClusterIdentity::wait_until_known(&*self.store).await;
+
         loop {
             let failure = self.write_marker().await.err().map(|error| error.to_string());
             self.tasks.report_member_task("the access to backup.dir", failure);
@@ -138,12 +150,22 @@ impl VolumeBackups {
     }
 
     async fn write_marker(&self) -> Result<(), VolumeError> {
-        let markers = self.markers(&self.root().ok_or(VolumeError::Disabled)?).await?;
+        let root = self.root().ok_or(VolumeError::Disabled)?;
+        let markers = self.markers(&root).await?;
         let name = self.marker_name(&self.host.name);
         if markers.size(&name).await?.is_none() {
+            self.check_writable(&root).await?;
             markers.write(&name, bytes::Bytes::new()).await?;
         }
         Ok(())
+    }
+
+    /// Fails if the root belongs to the cluster that this one was restored from, or may still.
+    async fn check_writable(&self, root: &Root) -> Result<(), VolumeError> {
+        let holder = Holder::of(&self.store.view());
+        let wait = holder.time_until_writable(root, jiff::Timestamp::now()).await?;
+
+        if wait.is_zero() { Ok(()) } else { Err(VolumeError::OriginalMayRun(wait)) }
     }
 
     /// Returns the root for new backups, if this master can take any.
@@ -153,6 +175,7 @@ impl VolumeBackups {
             return Err(VolumeError::Level(LEVEL));
         }
         raftsman_restic::locate()?;
+        self.check_writable(&root).await?;
 
         // Otherwise each leader would begin its own repositories, and a restore would find only some.
         if let Root::Dir(path) = &root {

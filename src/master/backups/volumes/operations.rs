@@ -4,16 +4,12 @@ use super::catalog::{Catalog, Record};
 use super::error::VolumeError;
 use super::{LEVEL, VolumeBackups, coverage};
 use jiff::Timestamp;
-use jiff::civil::DateTime;
-use jiff::tz::TimeZone;
 use raftsman_api::volumes::{directory_node, was_directory_created};
 use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::Operation;
-use raftsman_backup::volumes::{Listing, RestorePhase, RestoreStatus, Run, VolumeRestore, best_copy};
+use raftsman_backup::volumes::{Listing, RUN_ID_FORMAT, RestorePhase, RestoreStatus, Run, VolumeRestore, run_time};
 use raftsman_state::{Compare, View};
 use serde_json::{Value, json};
-
-const ID_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 
 impl VolumeBackups {
     /// Returns `None` if there is no such operation.
@@ -92,9 +88,9 @@ pub(super) fn next_run(runs: &[Run], epoch: u64, now: Timestamp) -> Run {
         return waiting.clone();
     }
 
-    let last = runs.last().and_then(|run| DateTime::strptime(ID_FORMAT, &run.id).ok()?.to_zoned(TimeZone::UTC).ok());
-    let after_last = last.and_then(|last| Timestamp::from_second(last.timestamp().as_second() + 1).ok());
-    let id = after_last.map_or(now, |after_last| after_last.max(now)).strftime(ID_FORMAT).to_string();
+    let last = runs.last().and_then(|run| run_time(&run.id));
+    let after_last = last.and_then(|last| Timestamp::from_second(last.as_second() + 1).ok());
+    let id = after_last.map_or(now, |after_last| after_last.max(now)).strftime(RUN_ID_FORMAT).to_string();
 
     Run { id, epoch, requested: now.as_second(), ..Run::default() }
 }
@@ -125,7 +121,7 @@ pub(super) fn restores(view: &View, catalog: &Catalog) -> Vec<VolumeRestore> {
         let is_from_backup =
             view.by_uid(&volume.uid).is_some_and(|stored| stored.revision < view.epoch_start_revision());
         let lacks_copy =
-            is_from_backup && was_directory_created(&object) && best_copy(catalog.copies_of(&volume.uid)).is_none();
+            is_from_backup && was_directory_created(&object) && coverage::copy_to_restore(catalog, &object).is_none();
         let status = status.or_else(|| {
             let message = "the backup has no whole copy of it".to_owned();
             lacks_copy.then(|| RestoreStatus { phase: RestorePhase::Refused, message, ..RestoreStatus::default() })

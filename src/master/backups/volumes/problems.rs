@@ -43,6 +43,7 @@ pub(super) fn find(view: &View, catalog: &Catalog, config: &BackupConfig, now: T
         problems.push(overdue.next(LIST));
     }
 
+    problems.extend(damaged_repositories(catalog));
     problems.extend(last.into_iter().flat_map(|run| defects(view, catalog, run)));
     problems
 }
@@ -50,6 +51,18 @@ pub(super) fn find(view: &View, catalog: &Catalog, config: &BackupConfig, now: T
 pub(super) fn cannot_run(cause: &str) -> Problem {
     Problem::new("VolumeBackupFailing", Scope::Cluster, ObjectRef::cluster(), "volumes cannot be backed up")
         .cause(cause)
+}
+
+fn damaged_repositories(catalog: &Catalog) -> impl Iterator<Item = Problem> {
+    catalog.repositories.values().filter_map(|record| {
+        let damage = record.damage.as_ref()?;
+        let volume = &catalog.copies_of(&record.volume_uid).last()?.volume;
+        let what =
+            format!("its copies in {} may not restore; later ones go elsewhere", record.root.location(&record.path));
+
+        let problem = Problem::new("VolumeBackupDamaged", Scope::Cluster, claim(volume), what);
+        Some(problem.part(&record.id).cause(damage).next(LIST))
+    })
 }
 
 fn defects(view: &View, catalog: &Catalog, run: &Run) -> Vec<Problem> {
@@ -64,14 +77,16 @@ fn defects(view: &View, catalog: &Catalog, run: &Run) -> Vec<Problem> {
 
         if view.by_uid(&copy.volume.uid).is_some() {
             let what = format!("its copy in backup {} is {}", run.id, copy.quality.as_str());
-            let problem = Problem::new(reason, Scope::Cluster, claim(&copy.volume), what);
+            let scope = if copy.concerns_workload { Scope::Workload } else { Scope::Cluster };
+            let problem = Problem::new(reason, scope, claim(&copy.volume), what);
             problems.push(problem.cause(&copy.reason).next("raftsman backup --volumes"));
         }
     }
 
-    let others = run.uncovered.iter().filter(|claim| claim.reason == Exclusion::OtherClass).count();
+    let is_unchosen = |reason| matches!(reason, Exclusion::OtherClass | Exclusion::Released);
+    let others = run.uncovered.iter().filter(|claim| is_unchosen(claim.reason)).count();
     if others > 0 {
-        let what = format!("backups do not cover the claims that are not local-path volumes ({others})");
+        let what = format!("backups do not cover some volumes that have not opted out ({others})");
         problems
             .push(Problem::new("VolumesNotBackedUp", Scope::Cluster, ObjectRef::cluster(), what).next(LIST).notice());
     }

@@ -1,18 +1,15 @@
-//! Creates repositories and maintains them, with restic on the leader.
+//! Finds or creates the repositories of volumes.
 
 use super::Leader;
 use super::catalog::{Catalog, Record as _, Repository};
 use super::error::VolumeError;
-use super::session::{Access, CONFIG, Exposed, KEYS, SNAPSHOTS, Session, confirm_term};
+use super::maintenance::PassphraseFile;
+use super::session::{CONFIG, Exposed, KEYS, SNAPSHOTS};
 use super::storage::{Root, Storage};
 use raftsman_backup::BackupSeries;
 use raftsman_backup::volumes::ClaimedVolume;
 use raftsman_master_base::ClusterIdentity;
-use raftsman_restic::{Process, RestServer, ResticError, is_file_id, random_secret};
-use std::collections::BTreeSet;
-use std::ffi::OsStr;
-use std::path::Path;
-use tokio::process::Command;
+use raftsman_restic::{is_file_id, random_secret};
 
 /// A repository that exists in the storage.
 #[derive(Clone)]
@@ -31,15 +28,16 @@ impl OpenRepository {
         Ok(self.storage.size(&format!("{SNAPSHOTS}/{id}")).await?.is_some())
     }
 
-    async fn ids(&self, kind: &str) -> Result<Vec<String>, VolumeError> {
+    pub(super) async fn ids(&self, kind: &str) -> Result<Vec<String>, VolumeError> {
         Ok(self.storage.list(kind).await?.into_iter().map(|entry| entry.name).filter(|name| is_file_id(name)).collect())
     }
-}
 
-#[derive(Clone, Copy)]
-enum Password<'a> {
-    Text(&'a str),
-    File(&'a Path),
+    /// All keys but the node's.
+    pub(super) async fn passphrase_keys(&self) -> Result<Vec<String>, VolumeError> {
+        let mut keys = self.ids(KEYS).await?;
+        keys.retain(|id| *id != self.record.key_id);
+        Ok(keys)
+    }
 }
 
 impl Leader {
@@ -55,7 +53,23 @@ impl Leader {
         Ok(exists.then(|| OpenRepository { record: record.clone(), storage, location: root.location(&record.path) }))
     }
 
-    /// The repository for a volume's next copy. One that has vanished, or was left in another root, is replaced.
+    /// Looks below the configured root first, to which the backups may have been moved.
+    pub(super) async fn find_repository(&self, record: &Repository) -> Result<Option<OpenRepository>, VolumeError> {
+        let configured = match self.master.root() {
+            Some(root) if root != record.root => self.open_repository(&root, record).await,
+            _ => Ok(None),
+        };
+
+        match configured {
+            Ok(Some(repository)) => Ok(Some(repository)),
+            configured => match self.open_repository(&record.root, record).await {
+                Ok(Some(repository)) => Ok(Some(repository)),
+                recorded => configured.and(recorded),
+            },
+        }
+    }
+
+    /// The repository for a volume's next copy. One that is damaged, has vanished, or was left in another root is replaced.
     pub(super) async fn current_repository(
         &self,
         root: &Root,
@@ -66,6 +80,7 @@ impl Leader {
         for record in catalog.repositories.values() {
             if record.volume_uid == volume.uid
                 && record.epoch == epoch
+                && record.damage.is_none()
                 && let Some(repository) = self.open_repository(root, record).await?
             {
                 return Ok(repository);
@@ -92,85 +107,38 @@ impl Leader {
         let location = root.location(&path);
 
         let password = random_secret();
-        self.restic(
-            Exposed { storage: storage.clone(), only_key: None },
-            Password::Text(&password),
-            &["init".as_ref()],
-        )
-        .await?;
-        let key = storage.list(KEYS).await?.pop().ok_or_else(|| VolumeError::NoRepository(location.clone()))?;
+        let key_id = self.maintainer.init(&storage, &password).await?;
+        let key_id = key_id.ok_or_else(|| VolumeError::NoRepository(location.clone()))?;
 
         let volume_uid = volume.uid.clone();
-        let record = Repository { id, volume_uid, epoch, root: root.clone(), path, password, key_id: key.name };
+        let record = Repository { id, volume_uid, epoch, root: root.clone(), path, password, key_id, damage: None };
         self.commit(Vec::new(), vec![record.put()]).await?;
         Ok(OpenRepository { record, storage, location })
     }
 
-    /// Makes the configured passphrase open the repository, and no earlier one.
-    pub(super) async fn ensure_passphrase(&self, repository: &OpenRepository) -> Result<(), VolumeError> {
-        let file = self.master.config.passphrase_file.as_deref().ok_or(VolumeError::Disabled)?;
-        let exposed =
-            |only_key: Option<&String>| Exposed { storage: repository.storage.clone(), only_key: only_key.cloned() };
-
-        let mut others = repository.ids(KEYS).await?;
-        others.retain(|id| *id != repository.record.key_id);
-        if let [key] = &others[..] {
-            let arguments = ["--no-lock", "cat", CONFIG].map(OsStr::new);
-            if self.restic(exposed(Some(key)), Password::File(file), &arguments).await.is_ok() {
-                return Ok(());
-            }
-        }
-
-        let arguments = ["key".as_ref(), "add".as_ref(), "--new-password-file".as_ref(), file.as_os_str()];
-        self.restic(exposed(None), Password::Text(&repository.record.password), &arguments).await?;
-
-        for key in others {
-            repository.storage.delete(&format!("{KEYS}/{key}")).await?;
-        }
-        Ok(())
+    pub(super) async fn passphrase(&self) -> Result<PassphraseFile, VolumeError> {
+        PassphraseFile::read(self.master.config.passphrase_file.as_deref().ok_or(VolumeError::Disabled)?).await
     }
 
-    /// Deletes all other snapshots, and the data that only they have used.
-    pub(super) async fn keep_only(
-        &self,
-        repository: &OpenRepository,
-        kept: &BTreeSet<&str>,
-    ) -> Result<(), VolumeError> {
-        let mut unused = repository.ids(SNAPSHOTS).await?;
-        unused.retain(|id| !kept.contains(id.as_str()));
-        if unused.is_empty() {
-            return Ok(());
-        }
-
-        // After the listing: a later leader's snapshots are then not in it.
-        confirm_term(&*self.master.store, self.term).await?;
-        for id in unused {
-            repository.storage.delete(&format!("{SNAPSHOTS}/{id}")).await?;
-        }
-
-        let arguments = ["prune", "--quiet"].map(OsStr::new);
-        self.restic(repository.for_node(), Password::Text(&repository.record.password), &arguments).await
-    }
-
-    async fn restic(
-        &self,
-        repository: Exposed,
-        password: Password<'_>,
-        arguments: &[&OsStr],
-    ) -> Result<(), VolumeError> {
-        let access = Access::Full { store: self.master.store.clone(), term: self.term };
-        let session = Session::new(access, vec![repository]);
-        let server = RestServer::start(session.clone()).await.map_err(ResticError::from)?;
-        let scratch = tempfile::Builder::new().prefix("raftsman-restic-").tempdir().map_err(ResticError::from)?;
-
-        let mut command = Command::new(raftsman_restic::locate()?);
-        raftsman_restic::configure(&mut command, &server.url(0), scratch.path());
-        match password {
-            Password::Text(text) => command.env("RESTIC_PASSWORD", text),
-            Password::File(path) => command.env("RESTIC_PASSWORD_FILE", path),
+    /// Gives a new passphrase to all of this epoch's repositories, also to those that no backup writes to any more.
+    pub(super) async fn update_passphrases(&self) -> Result<(), VolumeError> {
+        let file = self.passphrase().await?;
+        let (epoch, mut records) = {
+            let view = self.master.store.view();
+            (view.epoch(), Repository::read_all(&view)?)
         };
+        records.retain(|record| record.epoch == epoch && !self.maintainer.has_passphrase(&record.id, &file));
 
-        let finished = Process::spawn(command.args(arguments))?.finish().await;
-        finished.map(drop).map_err(|error| session.explain(error.into()))
+        let mut result = Ok(());
+        for record in &records {
+            let updated = async {
+                match self.find_repository(record).await? {
+                    Some(repository) => self.maintainer.ensure_passphrase(&repository, &file).await,
+                    None => Ok(()),
+                }
+            };
+            result = result.and(updated.await);
+        }
+        result
     }
 }

@@ -124,6 +124,7 @@ impl Leader {
             has_sparse_files: snapshot.has_sparse_files,
             token: format!("{}/{}", status.epoch, status.started),
             is_ordered: restore.is_ordered,
+            disk_bytes: snapshot.disk_bytes,
         });
 
         let mut job = pin!(self.run_job(&volume.node, job, &session));
@@ -150,20 +151,8 @@ impl Leader {
         }
     }
 
-    /// Looks below the configured root first, to which the backups may have been moved.
     async fn find_snapshot(&self, record: &Repository, snapshot: &Snapshot) -> Result<OpenRepository, VolumeError> {
-        let configured = match self.master.root() {
-            Some(root) if root != record.root => self.open_repository(&root, record).await,
-            _ => Ok(None),
-        };
-        let repository = match configured {
-            Ok(Some(repository)) => Some(repository),
-            configured => match self.open_repository(&record.root, record).await {
-                Ok(Some(repository)) => Some(repository),
-                recorded => configured.and(recorded)?,
-            },
-        };
-
+        let repository = self.find_repository(record).await?;
         let repository = repository.ok_or_else(|| VolumeError::NoRepository(snapshot.location.clone()))?;
         if repository.has_snapshot(&snapshot.id).await? {
             Ok(repository)

@@ -1,4 +1,4 @@
-//! The files of one repository, in a directory or a bucket.
+//! Files such as those of one repository, in a directory or a bucket.
 
 use super::error::VolumeError;
 use crate::blocking;
@@ -19,13 +19,13 @@ use std::sync::Arc;
 /// `backup.dir` or `backup.s3`. It has the names of files with secrets, but no secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) enum Root {
+pub(crate) enum Root {
     Dir(PathBuf),
     S3(S3Config),
 }
 
 impl Root {
-    pub(super) fn location(&self, path: &str) -> String {
+    pub(crate) fn location(&self, path: &str) -> String {
         let path = path.trim_end_matches('/');
         match self {
             Self::Dir(root) => root.join(path).display().to_string(),
@@ -36,21 +36,21 @@ impl Root {
 
 /// Names are relative paths that the caller has checked. A file appears only once it is complete and durable.
 #[derive(Clone)]
-pub(super) enum Storage {
+pub(crate) enum Storage {
     Dir { path: PathBuf, floor: Option<FreeSpaceFloor> },
     S3 { bucket: Arc<Bucket>, prefix: String },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(super) struct Entry {
+pub(crate) struct Entry {
     /// Without its directories.
-    pub(super) name: String,
-    pub(super) size: u64,
+    pub(crate) name: String,
+    pub(crate) size: u64,
 }
 
 impl Storage {
     /// `path` ends in a slash. Blocks.
-    pub(super) fn open(root: &Root, path: &str, floor: Option<FreeSpaceFloor>) -> Result<Self, VolumeError> {
+    pub(crate) fn open(root: &Root, path: &str, floor: Option<FreeSpaceFloor>) -> Result<Self, VolumeError> {
         Ok(match root {
             Root::Dir(root) => Self::Dir { path: root.join(path), floor },
             Root::S3(config) => {
@@ -60,7 +60,7 @@ impl Storage {
         })
     }
 
-    pub(super) async fn size(&self, name: &str) -> Result<Option<u64>, VolumeError> {
+    pub(crate) async fn size(&self, name: &str) -> Result<Option<u64>, VolumeError> {
         match self {
             Self::Dir { path, .. } => on_file(path.join(name), |file| Ok(file.metadata()?.len())).await,
             Self::S3 { bucket, prefix } => {
@@ -70,14 +70,14 @@ impl Storage {
         }
     }
 
-    pub(super) async fn read(&self, name: &str, range: Option<Range<u64>>) -> Result<Option<Bytes>, VolumeError> {
+    pub(crate) async fn read(&self, name: &str, range: Option<Range<u64>>) -> Result<Option<Bytes>, VolumeError> {
         match self {
             Self::Dir { path, .. } => on_file(path.join(name), move |file| read_range(file, range)).await,
             Self::S3 { bucket, prefix } => Ok(bucket.read(&format!("{prefix}{name}"), range, MAX_FILE_BYTES).await?),
         }
     }
 
-    pub(super) async fn write(&self, name: &str, content: Bytes) -> Result<(), VolumeError> {
+    pub(crate) async fn write(&self, name: &str, content: Bytes) -> Result<(), VolumeError> {
         let (path, floor) = match self {
             Self::Dir { path, floor } => (path.join(name), floor.clone()),
             Self::S3 { bucket, prefix } => return Ok(bucket.put(&format!("{prefix}{name}"), content).await?),
@@ -95,7 +95,7 @@ impl Storage {
     }
 
     /// The files at any depth below a directory, which need not exist.
-    pub(super) async fn list(&self, directory: &str) -> Result<Vec<Entry>, VolumeError> {
+    pub(crate) async fn list(&self, directory: &str) -> Result<Vec<Entry>, VolumeError> {
         match self {
             Self::Dir { path, .. } => Ok(on_file(path.join(directory), list_tree).await?.unwrap_or_default()),
             Self::S3 { bucket, prefix } => {
@@ -109,14 +109,14 @@ impl Storage {
         }
     }
 
-    pub(super) async fn delete(&self, name: &str) -> Result<(), VolumeError> {
+    pub(crate) async fn delete(&self, name: &str) -> Result<(), VolumeError> {
         match self {
             Self::Dir { path, .. } => on_file(path.join(name), |file| fs::remove_file(file)).await.map(drop),
             Self::S3 { bucket, prefix } => Ok(bucket.delete(&format!("{prefix}{name}")).await?),
         }
     }
 
-    pub(super) async fn delete_all(&self) -> Result<(), VolumeError> {
+    pub(crate) async fn delete_all(&self) -> Result<(), VolumeError> {
         match self {
             Self::Dir { path, .. } => on_file(path.clone(), |path| fs::remove_dir_all(path)).await.map(drop),
             Self::S3 { bucket, prefix } => {

@@ -6,8 +6,8 @@ use crate::plan::{Plan, Stored};
 use jiff::Timestamp;
 use raftsman_api::volumes::{DIRECTORY_CREATED, LOCAL_PATH};
 use raftsman_backup::volumes::{
-    BACKUP_ANNOTATION, ClaimedVolume, Exclusion, Quality, RESTORE_ORDER, RESTORE_STATUS, RestorePhase, RestoreStatus,
-    Run, Snapshot, VolumeCopy,
+    BACKUP_ANNOTATION, ClaimedVolume, Exclusion, MOVE_JOURNAL, MOVED_FROM, Quality, RESTORE_ORDER, RESTORE_STATUS,
+    RestorePhase, RestoreStatus, Run, Snapshot, Uncovered, VolumeCopy,
 };
 use raftsman_proto::v1::{RestRequest, VolumeBackupResult, VolumeSnapshot};
 use raftsman_restic::{Backend as _, file_id};
@@ -49,7 +49,7 @@ impl Cluster {
         self.apply(Run { id: id.into(), epoch, finished: Some(1_000), ..Run::default() }.put());
 
         for (name, quality) in copies {
-            let volume = ClaimedVolume { uid: (*name).into(), claim: (*name).into(), ..ClaimedVolume::default() };
+            let volume = coverage::describe(&serde_json::from_value(volume("shop", name)).unwrap());
             let snapshot = (*quality != Quality::Missing).then(Snapshot::default);
             self.apply(
                 VolumeCopy { run: id.into(), epoch, volume, quality: *quality, snapshot, ..VolumeCopy::default() }
@@ -210,7 +210,7 @@ fn expired(qualities: &[Quality], keep: usize, existing: &[&str], being_restored
 
     let set = |names: &[&str]| names.iter().map(ToString::to_string).collect::<BTreeSet<_>>();
     let catalog = cluster.catalog();
-    retention::plan(&catalog, keep, &set(existing), &set(being_restored))
+    retention::plan(&catalog, keep, 1_000, &set(existing), &set(being_restored))
         .copies
         .iter()
         .map(|copy| copy.run.as_str())
@@ -226,6 +226,86 @@ fn retention_counts_only_whole_copies_and_spares_the_last_good_one() {
     assert_eq!(expired(&[Consistent, Consistent, Consistent, Missing, Partial, Missing], 2, &["v"], &[]), "03");
     assert_eq!(expired(&[Consistent, Consistent, Inconsistent, Inconsistent, Inconsistent], 2, &["v"], &[]), "02");
     assert_eq!(expired(&[Consistent, Consistent, Missing, Missing], 2, &[], &[]), "0", "a deleted volume keeps one");
+}
+
+#[test]
+fn runs_that_no_backup_of_objects_names_displace_nothing() {
+    let mut cluster = Cluster::default();
+    for run in 0..6 {
+        cluster.add_run(&run.to_string(), &[("v", Quality::Consistent)]);
+    }
+    let mut catalog = cluster.catalog();
+    for (run, time) in catalog.runs.iter_mut().zip(0..) {
+        run.finished = Some(time * 100);
+    }
+
+    let expired = |objects_saved| {
+        let expired = retention::plan(&catalog, 2, objects_saved, &BTreeSet::new(), &BTreeSet::new());
+        expired.copies.iter().map(|copy| copy.run.as_str()).collect::<String>()
+    };
+    assert_eq!([i64::MIN, 150, 250, 500].map(expired), ["", "", "0", "0123"]);
+}
+
+#[test]
+fn a_released_volume_stays_covered_if_it_was_and_is_named_otherwise() {
+    let mut cluster = Cluster::default();
+    for (name, policy) in [("covered", "Retain"), ("deleted", "Delete"), ("new", "Retain"), ("opted-out", "Retain")] {
+        let mut released = volume("shop", name);
+        released["spec"]["persistentVolumeReclaimPolicy"] = policy.into();
+        cluster.put("persistentvolumes", &released);
+    }
+    cluster.add_run("1", &[("opted-out", Quality::Consistent)]);
+    cluster.add_run("2", &[("covered", Quality::Consistent), ("deleted", Quality::Consistent)]);
+    let uncovered = |claim: &str, reason| Uncovered { namespace: "shop".into(), claim: claim.into(), reason };
+    let mut catalog = cluster.catalog();
+    catalog.runs[1].uncovered.push(uncovered("opted-out", Exclusion::OptedOut));
+
+    let plan = coverage::plan(&cluster.0.view(), &catalog);
+
+    assert_eq!(names(&plan.groups), ["covered"]);
+    assert!(plan.groups[0][0].is_released);
+    assert_eq!(plan.uncovered, [uncovered("new", Exclusion::Released), uncovered("opted-out", Exclusion::OptedOut)]);
+}
+
+#[test]
+fn a_moved_claim_keeps_its_name_and_its_copies() {
+    let mut cluster = Cluster::default();
+    let mut source = volume("shop", "temporary");
+    let journal = json!({ "claim": "db", "source": { "name": "temporary" } });
+    source["metadata"]["annotations"][MOVE_JOURNAL] = journal.to_string().into();
+    assert_eq!(coverage::describe(&serde_json::from_value(source).unwrap()).claim, "db");
+
+    let mut target = volume("shop", "third");
+    target["metadata"]["annotations"][MOVED_FROM] = "second,first".into();
+    cluster.put("persistentvolumes", &target);
+    cluster.add_run("1", &[("first", Quality::Consistent)]);
+    assert_eq!(cluster.pending(), []);
+
+    cluster.restore_cluster();
+    assert_eq!(cluster.pending()[0].copy, "1.first");
+
+    cluster.add_run("2", &[("third", Quality::Inconsistent)]);
+    cluster.restore_cluster();
+    assert_eq!(cluster.pending()[0].copy, "2.third");
+}
+
+#[test]
+fn a_tenant_has_one_queue_and_a_failed_hook_is_the_workloads_problem() {
+    let group = |namespace: &str| vec![ClaimedVolume { namespace: namespace.into(), ..ClaimedVolume::default() }];
+    let queues = backup::queues(["tenant", "shop", "tenant", "shop"].map(group).into(), |name| name == "tenant");
+    let shapes: Vec<_> = queues.iter().map(|queue| (queue.groups.len(), queue.is_tenant)).collect();
+    assert_eq!(shapes, [(1, false), (1, false), (2, true)]);
+
+    let rating = backup::rate(&VolumeBackupResult { hook_failure: "exit 1".into(), ..VolumeBackupResult::default() });
+    let mut cluster = Cluster::default();
+    cluster.add("shop", "db", &json!({}));
+    cluster.add_run("1", &[("db", rating.quality)]);
+    let mut catalog = cluster.catalog();
+    catalog.copies.get_mut("db").unwrap()[0].concerns_workload = rating.concerns_workload;
+
+    let config = serde_json::from_value(json!({ "volumes": true })).unwrap();
+    let [problem] = problems::find(&cluster.0.view(), &catalog, &config, Timestamp::UNIX_EPOCH).try_into().unwrap();
+    assert_eq!((problem.reason.as_str(), problem.scope.as_str()), ("VolumeBackupInconsistent", "workload"));
 }
 
 #[test]
@@ -278,8 +358,9 @@ fn a_copy_is_worth_no_more_than_the_worst_of_its_group() {
         backup::rate(&VolumeBackupResult {
             snapshots: vec![VolumeSnapshot::default(), second],
             inconsistency: inconsistency.into(),
+            ..VolumeBackupResult::default()
         })
-        .0
+        .quality
     };
 
     assert_eq!(

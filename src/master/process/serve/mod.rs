@@ -85,8 +85,9 @@ async fn serve(
     tracing::info!(master = me.name, id = me.id, address = %master.config.address, "serving");
     on_started();
 
+    let object_backups = backups.status();
     let mut backup_tasks = backups.spawn();
-    master.volume_backups.spawn(&mut backup_tasks);
+    master.volume_backups.spawn(&mut backup_tasks, object_backups);
     let log_tasks = master.spawn_log_tasks();
     let problem_tasks = problems.spawn(&master.config, master.leader_status.clone());
 

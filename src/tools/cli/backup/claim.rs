@@ -31,7 +31,7 @@ pub struct VolumeOptions {
     /// Restore the data of this claim, which need not exist any more; existing data is never overwritten
     #[arg(long, value_name = "CLAIM", help_heading = "Volumes")]
     claim: Option<String>,
-    /// A backup that `raftsman backup --list --volumes` shows [default: the newest with a consistent copy]
+    /// A backup that `raftsman backup --list --volumes` shows [default: the newest with all files, or a consistent one of the day before it]
     #[arg(long, value_name = "BACKUP", requires = "claim", help_heading = "Volumes")]
     from: Option<String>,
     /// Name of the new claim [default: that of the original]
@@ -84,10 +84,9 @@ impl VolumeOptions {
     }
 
     fn choose<'a>(&self, listing: &'a Listing, namespace: &str, claim: &str) -> anyhow::Result<&'a VolumeCopy> {
-        let mut copies =
-            listing.copies.iter().filter(|copy| copy.volume.namespace == namespace && copy.volume.claim == claim);
+        let copies = copies_of_claim(&listing.copies, namespace, claim);
         let copy = match &self.from {
-            Some(run) => copies.find(|copy| copy.run == *run),
+            Some(run) => copies.into_iter().find(|copy| copy.run == *run),
             None => best_copy(copies),
         };
 
@@ -173,11 +172,25 @@ async fn follow_all(cluster: &Cluster) -> anyhow::Result<ExitCode> {
     Ok(if is_good && outdated.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
+/// Leaves out the copies of a released volume once the claim has another.
+fn copies_of_claim<'a>(
+    copies: impl IntoIterator<Item = &'a VolumeCopy>,
+    namespace: &str,
+    claim: &str,
+) -> Vec<&'a VolumeCopy> {
+    let mut copies: Vec<&VolumeCopy> =
+        copies.into_iter().filter(|copy| copy.volume.namespace == namespace && copy.volume.claim == claim).collect();
+    let last_bound = copies.iter().copied().filter(|copy| !copy.volume.is_released).max_by_key(|&copy| &copy.run);
+
+    copies.retain(|copy| !copy.volume.is_released || last_bound.is_none_or(|last| last.volume.uid == copy.volume.uid));
+    copies
+}
+
 /// Says so if a claim's last copy was passed over for a better, but older one. That may be from an earlier epoch, or of a
 /// volume that the claim has left.
 fn describe_later_copy<'a>(copies: impl IntoIterator<Item = &'a VolumeCopy>, chosen: &VolumeCopy) -> Option<String> {
     let ClaimedVolume { namespace, claim, .. } = &chosen.volume;
-    let copies = copies.into_iter().filter(|copy| copy.volume.namespace == *namespace && copy.volume.claim == *claim);
+    let copies = copies_of_claim(copies, namespace, claim).into_iter();
     let last = copies.max_by_key(|&copy| &copy.run).filter(|last| last.quality < chosen.quality)?;
 
     Some(format!(
@@ -280,5 +293,20 @@ mod tests {
         earlier.volume.uid = "before-a-move".into();
         let notice = describe_later_copy(&listing.copies, &earlier).unwrap();
         assert_eq!(notice, "shop/db: the data is that of 1, because the copy in 3 is missing");
+    }
+
+    #[test]
+    fn a_released_volume_stands_for_its_claim_until_that_has_another() {
+        let copy = |run: &str, uid: &str, is_released| VolumeCopy {
+            run: run.into(),
+            volume: ClaimedVolume { uid: uid.into(), is_released, ..ClaimedVolume::default() },
+            ..VolumeCopy::default()
+        };
+        let copies = [copy("1", "old", false), copy("2", "old", true), copy("3", "old", true), copy("3", "new", false)];
+        let names =
+            |count: usize| copies_of_claim(&copies[..count], "", "").iter().map(|copy| copy.name()).collect::<Vec<_>>();
+
+        assert_eq!(names(2), ["1.old", "2.old"]);
+        assert_eq!(names(4), ["1.old", "3.new"]);
     }
 }

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, bail};
 use http::Method;
-use raftsman_backup::volumes::{BACKUPS_PATH, COPIES, Listing, Quality, RUNS, Run, VolumeCopy};
+use raftsman_backup::volumes::{BACKUPS_PATH, COPIES, Listing, Quality, RUNS, Run, Uncovered, VolumeCopy};
 use raftsman_backup::{BackupError, Item, Manifest, Reader, Record};
 use raftsman_client::connect::Cluster;
 use raftsman_client::output::{columns, escape};
@@ -226,7 +226,7 @@ fn table(mut copies: Vec<&VolumeCopy>) -> String {
         };
         rows.push([
             volume.namespace.clone(),
-            volume.claim.clone(),
+            if volume.is_released { format!("{}(released)", volume.claim) } else { volume.claim.clone() },
             run.clone(),
             quality.as_str().into(),
             size,
@@ -244,10 +244,11 @@ fn table(mut copies: Vec<&VolumeCopy>) -> String {
 }
 
 fn uncovered(run: &Run) -> String {
-    run.uncovered
-        .iter()
-        .map(|claim| format!("{}/{} is not covered: {}\n", claim.namespace, claim.claim, claim.reason.as_str()))
-        .collect()
+    let line = |Uncovered { namespace, claim, reason }: &Uncovered| {
+        let subject = if namespace.is_empty() { format!("volume {claim}") } else { format!("{namespace}/{claim}") };
+        format!("{subject} is not covered: {}\n", reason.as_str())
+    };
+    run.uncovered.iter().map(line).collect()
 }
 
 pub(super) fn size(bytes: u64) -> String {
@@ -259,7 +260,7 @@ pub(super) fn size(bytes: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raftsman_backup::volumes::{ClaimedVolume, Exclusion, Uncovered};
+    use raftsman_backup::volumes::{ClaimedVolume, Exclusion};
 
     #[test]
     fn the_last_finished_run_decides_and_names_each_defect() {

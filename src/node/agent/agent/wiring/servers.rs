@@ -30,7 +30,7 @@ impl Wiring {
         deps.images.set_peers(Arc::new(peers));
 
         let volume_jobs = VolumeJobService::new(
-            self.config.name.clone(),
+            &self.config,
             Arc::clone(&self.volumes),
             Arc::clone(&self.cache),
             Arc::clone(&deps.pods),
