@@ -197,7 +197,8 @@ impl Lane {
             Self::Formats => upgrade::from_stored_formats(),
             Self::S3 => vec![
                 ("backup: all masters are restored from SeaweedFS", s3_backup::restore_from_seaweedfs),
-                ("backup: PostgreSQL survives the loss of all hosts", postgres_backup::survives_the_loss_of_all_hosts),
+                ("backup: PostgreSQL survives the loss of all hosts", postgres_backup::on_local_path),
+                ("backup: so does a database on a replicated volume", postgres_backup::on_replicated),
             ],
             Self::OpenSearch => {
                 vec![("log shipping: OpenSearch gets a lost node's lines", log_shipping::to_opensearch)]

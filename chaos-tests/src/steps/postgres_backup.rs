@@ -1,4 +1,4 @@
-//! PostgreSQL on a local-path volume is backed up to a real object store while it commits rows, and restored onto new hosts.
+//! PostgreSQL on a volume of each built-in class is backed up to a real object store while it commits rows, and restored onto new hosts.
 //! Its node, the leader and the store are each killed during a backup, during the restore, and during a move.
 
 use crate::cluster::{Cluster, CommandOutput};
@@ -42,7 +42,7 @@ spec:
         volumeMounts: [{name: data, mountPath: /var/lib/postgresql}]
   volumeClaimTemplates:
   - metadata: {name: data}
-    spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
+    spec: {storageClassName: CLASS, accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
 ---
 apiVersion: v1
 kind: Service
@@ -96,7 +96,30 @@ impl Writer {
     }
 }
 
-pub fn survives_the_loss_of_all_hosts(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Class {
+    LocalPath,
+    Replicated,
+}
+
+impl Class {
+    fn name(self) -> &'static str {
+        match self {
+            Self::LocalPath => "local-path",
+            Self::Replicated => "replicated",
+        }
+    }
+}
+
+pub fn on_local_path(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
+    survives_the_loss_of_all_hosts(c, measurements, Class::LocalPath)
+}
+
+pub fn on_replicated(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
+    survives_the_loss_of_all_hosts(c, measurements, Class::Replicated)
+}
+
+fn survives_the_loss_of_all_hosts(c: &Cluster, measurements: &mut Measurements, class: Class) -> Result<()> {
     let mut store = SeaweedFs::start(c)?;
     let dir = tempfile::tempdir()?;
     let [passphrase, credentials, file] = ["passphrase", "credentials", "all.backup"].map(|name| dir.path().join(name));
@@ -106,7 +129,7 @@ pub fn survives_the_loss_of_all_hosts(c: &Cluster, measurements: &mut Measuremen
     let settings = json!({ "volumes": true, "freezeTimeout": "1m", "passphraseFile": passphrase });
     let section = configure(c, settings, &store, &credentials)?;
 
-    c.apply(MANIFEST)?;
+    c.apply(&MANIFEST.replace("CLASS", class.name()))?;
     query(c, "CREATE TABLE IF NOT EXISTS numbers (n bigint PRIMARY KEY)")?;
     // So that a restore lasts long enough to be interrupted.
     c.k("exec ledger-0 -- dd if=/dev/urandom of=/var/lib/postgresql/ballast bs=1M count=200")?;
@@ -138,7 +161,7 @@ pub fn survives_the_loss_of_all_hosts(c: &Cluster, measurements: &mut Measuremen
     // The new hosts may have other addresses.
     store.move_to(c)?;
     let _section = configure(c, json!({ "enabled": false, "passphraseFile": passphrase }), &store, &credentials)?;
-    interrupt_restore(c, &mut store)?;
+    interrupt_restore(c, &mut store, class)?;
     c.raftsman("restore --volumes")?.ok()?;
 
     let rows = count_rows(c)?;
@@ -149,6 +172,9 @@ pub fn survives_the_loss_of_all_hosts(c: &Cluster, measurements: &mut Measuremen
     writer.committed.store(rows, SeqCst);
     let committed = writer.during(c, || {
         interrupt_move(c, &mut store)?;
+        if class == Class::Replicated {
+            c.raftsman("volume move data-ledger-0 --class replicated")?.ok()?;
+        }
         writer.wait_for_progress(c)
     })?;
     let rows = count_rows(c)?;
@@ -203,36 +229,54 @@ fn back_up_with(c: &Cluster, fault: impl FnOnce() -> Result<()>) -> Result<Comma
     injected.map(|()| CommandOutput::from_output(output))
 }
 
-/// The store is down at the start. After each fault, the volume's directory must still be absent.
-fn interrupt_restore(c: &Cluster, store: &mut SeaweedFs) -> Result<()> {
-    let volumes = c.dir().join(NODE).join("node/local-path");
-    let directory = volumes.join(c.field("pvc data-ledger-0", ".spec.volumeName")?);
+/// The store is down at the start. After each fault, pods must still be kept from the volume.
+fn interrupt_restore(c: &Cluster, store: &mut SeaweedFs, class: Class) -> Result<()> {
+    let volume = c.field("pvc data-ledger-0", ".spec.volumeName")?;
+    let local_path = |node: &str| c.dir().join(node).join("node/local-path");
+    let ensure_closed = |fault: &str| {
+        let is_closed = match class {
+            Class::LocalPath => !local_path(NODE).join(&volume).exists(),
+            Class::Replicated => c.k(&format!("get pv {volume} -oyaml"))?.contains(r#""isRestoring":true"#),
+        };
+        ensure!(is_closed, "the volume was opened although {fault} was killed");
+        Ok(())
+    };
+
+    // A replicated volume is mounted where the test cannot see it. restic caches the listing just before it writes files.
+    let sign = if class == Class::LocalPath { "scratch/volume/ballast" } else { "scratch/cache" };
     let mut attempts = Vec::new();
     let mut wait_for_new_attempt = || {
+        let mut writer = NODE;
         c.wait("a new attempt writes files", TIMEOUT, || {
-            let jobs = std::fs::read_dir(volumes.join(".backups/jobs"))?.flatten().map(|job| job.path());
-            let new: Vec<_> =
-                jobs.filter(|job| job.join("scratch/volume/ballast").exists() && !attempts.contains(job)).collect();
-            attempts.extend(new.iter().cloned());
-            Ok(!new.is_empty())
-        })
+            for node in c.nodes() {
+                let jobs = std::fs::read_dir(local_path(node).join(".backups/jobs")).into_iter().flatten().flatten();
+                let new = jobs.map(|job| job.path()).find(|job| job.join(sign).exists() && !attempts.contains(job));
+                if let Some(job) = new {
+                    attempts.push(job);
+                    writer = node;
+                    return Ok(true);
+                }
+            }
+            Ok(false)
+        })?;
+        anyhow::Ok(writer)
     };
 
     store.resume(c)?;
     let leader = c.leader()?;
     wait_for_new_attempt()?;
     c.host("kill", &leader)?;
-    ensure!(!directory.exists(), "the volume appeared although the leader was killed");
     c.host("start", &leader)?;
+    ensure_closed("the leader")?;
 
-    wait_for_new_attempt()?;
-    c.host("kill", NODE)?;
-    ensure!(!directory.exists(), "the volume appeared although its node was killed");
-    c.host("start", NODE)?;
+    let node = wait_for_new_attempt()?;
+    c.host("kill", node)?;
+    ensure_closed("its node")?;
+    c.host("start", node)?;
 
     wait_for_new_attempt()?;
     store.kill();
-    ensure!(!directory.exists(), "the volume appeared although the store was killed");
+    ensure_closed("the store")?;
     store.resume(c)
 }
 
@@ -241,7 +285,7 @@ fn interrupt_move(c: &Cluster, store: &mut SeaweedFs) -> Result<()> {
     c.k(r#"patch statefulset ledger -p {"spec":{"template":{"spec":{"nodeSelector":null}}}}"#)?;
     c.k("rollout status statefulset/ledger --timeout=120s")?;
 
-    let line = format!("volume move data-ledger-0 --node {DESTINATION}");
+    let line = format!("volume move data-ledger-0 --class local-path --node {DESTINATION}");
     let mut command = c.raftsman_command(&line).stdout(Stdio::null()).spawn()?;
     let injected = inject_move_faults(c, store);
     // It may have given up already.

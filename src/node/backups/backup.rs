@@ -4,15 +4,17 @@
 //! run. If nothing has changed meanwhile, that is the copy. Otherwise the pods are frozen for a second pass, which reads
 //! only the changed files. Should the freeze run out, the pass goes on, and the copy is reported as not consistent.
 //!
-//! [`Backup::copy`] takes any directory. A volume that can present a still image of itself needs only that one call.
+//! A replicated volume can. In the same freeze it is flushed, and a snapshot of its blocks begins, which is read afterwards.
 
 use crate::error::JobError;
 use crate::hooks::HookOutcome;
+use crate::replicated::ReplicatedVolume;
 use crate::scan::{Baseline, Survey};
 use crate::workspace::{VOLUME, Workspace};
 use crate::{Node, on_path};
 use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::Pod;
+use raftsman_node_replicated::{SnapshotDevice, SnapshotImage};
 use raftsman_node_volumes::DirectoryState;
 use raftsman_proto::v1::{VolumeBackupJob, VolumeBackupResult, VolumeSnapshot};
 use raftsman_restic::Process;
@@ -27,7 +29,13 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
+/// A replicated volume's I/O waits for as long as it has no quorum.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// A local-path volume.
 struct Source {
+    /// Among the job's volumes.
+    index: usize,
     directory: PathBuf,
     baseline: Baseline,
 }
@@ -36,8 +44,9 @@ struct Backup<'a> {
     node: &'a Node,
     workspace: &'a Workspace,
     job: &'a VolumeBackupJob,
-    /// In the order of the job's volumes.
     sources: Vec<Source>,
+    /// With the index among the job's volumes.
+    replicated: Vec<(usize, ReplicatedVolume)>,
     cancel: &'a CancellationToken,
 }
 
@@ -59,6 +68,8 @@ enum Inconsistency {
     FreezeExpired(Duration),
     #[error("a container was started or thawed while the changed files were copied")]
     NewWriter,
+    #[error("its pods had moved to node {0}, and were not paused")]
+    Moved(String),
 }
 
 /// The last line of `restic backup --json`.
@@ -75,64 +86,127 @@ pub(crate) async fn run(
     cancel: &CancellationToken,
 ) -> Result<VolumeBackupResult, JobError> {
     let mut sources = Vec::new();
-    for volume in &job.volumes {
+    let mut replicated = Vec::new();
+    for (index, volume) in job.volumes.iter().enumerate() {
+        if let Some(volume) = node.find_replicated(volume) {
+            replicated.push((index, volume));
+            continue;
+        }
+
         let local = node.find(volume).await?;
         if local.state != DirectoryState::Present {
             return Err(JobError::NoData(local.directory));
         }
 
         let baseline = on_path(&local.directory, Baseline::establish).await?;
-        sources.push(Source { directory: local.directory, baseline });
+        sources.push(Source { index, directory: local.directory, baseline });
     }
 
-    Backup { node, workspace, job, sources, cancel }.run().await
+    Backup { node, workspace, job, sources, replicated, cancel }.run().await
 }
 
 impl Backup<'_> {
     async fn run(&self) -> Result<VolumeBackupResult, JobError> {
         let mut first = Vec::new();
-        for (index, volume) in self.job.volumes.iter().enumerate() {
-            first.push(self.copy_source(index, &volume.snapshot).await?);
+        for source in &self.sources {
+            first.push(self.copy_source(source, &self.job.volumes[source.index].snapshot).await?);
         }
+        let devices = self.within_flush_timeout(self.prepare_snapshots()).await?;
 
         // Whatever happens from here on, the post hooks must run.
         let budget = self.job.hook_budget_ms.map_or(Duration::MAX, Duration::from_millis);
         let hooks = self.node.hooks.start(self.running_pods().await, budget).await;
 
         if let Some(surveys) = self.surveys_if_unchanged(&first).await {
-            return Ok(result(first, &surveys, None, hooks.finish().await));
+            return Ok(result(self.surveyed(first, &surveys), None, hooks.finish().await));
         }
 
-        let mut second_pass = pin!(self.second_pass(&first));
+        let mut second_pass = pin!(async {
+            let images = self.within_flush_timeout(self.begin_snapshots(devices)).await?;
+            Ok::<_, JobError>((images, self.second_pass(&first).await?))
+        });
         let mut finished = None;
         let held = self.while_frozen(async { finished = Some((&mut second_pass).await) }).await;
         let hooks = hooks.finish().await;
 
-        let second = match finished {
-            Some(second) => second?,
+        let (images, second) = match finished {
+            Some(finished) => finished?,
             None => second_pass.await?,
         };
-        let surveys = self.mark_changed().await?;
+        let mut snapshots = self.surveyed(second, &self.mark_changed().await?);
 
-        Ok(result(second, &surveys, held.err(), hooks))
+        let elsewhere = images.iter().filter_map(|image| image.holder.clone()).find(|node| *node != self.node.name);
+        for ((index, _), image) in self.replicated.iter().zip(images) {
+            snapshots.push((*index, self.unless_cancelled(self.copy_image(*index, image)).await?));
+        }
+
+        Ok(result(snapshots, held.err().or(elsewhere.map(Inconsistency::Moved)), hooks))
+    }
+
+    /// Does all that need not happen in the freeze. The flush there then has little left to write.
+    async fn prepare_snapshots(&self) -> Result<Vec<SnapshotDevice>, JobError> {
+        let mut devices = Vec::new();
+        for (_, volume) in &self.replicated {
+            volume.manager.flush(&volume.name).await?;
+            devices.push(volume.manager.create_snapshot_device().await?);
+        }
+        Ok(devices)
+    }
+
+    async fn begin_snapshots(&self, devices: Vec<SnapshotDevice>) -> Result<Vec<SnapshotImage>, JobError> {
+        let mut begun = Vec::new();
+        for ((_, volume), device) in self.replicated.iter().zip(devices) {
+            begun.push(volume.manager.begin_snapshot(&volume.name, device));
+        }
+        Ok(try_join_all(begun).await?)
+    }
+
+    async fn copy_image(&self, index: usize, mut image: SnapshotImage) -> Result<VolumeSnapshot, JobError> {
+        let directory = image.mount().await?;
+        let parent = Some(self.job.volumes[index].snapshot.as_str()).filter(|parent| !parent.is_empty());
+
+        let copy = async {
+            let snapshot = self.copy(index, &directory, parent).await?;
+            Ok::<_, JobError>(with_survey(snapshot, on_path(&directory, Survey::of_still).await?))
+        };
+        let snapshot = tokio::select! {
+            biased;
+            error = image.failed() => return Err(error.into()),
+            snapshot = copy => snapshot?,
+        };
+
+        image.close().await?;
+        Ok(snapshot)
     }
 
     async fn second_pass(&self, first: &[VolumeSnapshot]) -> Result<Vec<VolumeSnapshot>, JobError> {
         self.mark_changed().await?;
 
         let mut copies = Vec::new();
-        for (index, parent) in first.iter().enumerate() {
-            copies.push(self.copy_source(index, &parent.id));
+        for (source, parent) in self.sources.iter().zip(first) {
+            copies.push(self.copy_source(source, &parent.id));
         }
         try_join_all(copies).await
     }
 
-    async fn copy_source(&self, index: usize, parent: &str) -> Result<VolumeSnapshot, JobError> {
-        let source = &self.sources[index];
+    async fn copy_source(&self, source: &Source, parent: &str) -> Result<VolumeSnapshot, JobError> {
         let parent = Some(parent).filter(|parent| !parent.is_empty() && source.baseline.tracks_writes);
+        self.unless_cancelled(self.copy(source.index, &source.directory, parent)).await
+    }
 
-        let copy = self.copy(index, &source.directory, parent);
-        self.cancel.run_until_cancelled(copy).await.unwrap_or(Err(JobError::Cancelled))
+    async fn unless_cancelled<T>(&self, work: impl Future<Output = Result<T, JobError>>) -> Result<T, JobError> {
+        self.cancel.run_until_cancelled(work).await.unwrap_or(Err(JobError::Cancelled))
+    }
+
+    async fn within_flush_timeout<T>(&self, work: impl Future<Output = Result<T, JobError>>) -> Result<T, JobError> {
+        let result = tokio::time::timeout(FLUSH_TIMEOUT, self.unless_cancelled(work)).await;
+        result.unwrap_or(Err(JobError::FlushTimedOut(FLUSH_TIMEOUT)))
+    }
+
+    /// Pairs the snapshots of the local-path volumes with their indexes in the job.
+    fn surveyed(&self, snapshots: Vec<VolumeSnapshot>, surveys: &[Survey]) -> Vec<(usize, VolumeSnapshot)> {
+        let snapshots = snapshots.into_iter().zip(surveys).map(|(snapshot, survey)| with_survey(snapshot, *survey));
+        self.sources.iter().map(|source| source.index).zip(snapshots).collect()
     }
 
     /// Saves a directory as a snapshot of one of the job's volumes. Files that look as in `parent` are not read.
@@ -159,7 +233,7 @@ impl Backup<'_> {
 
     /// Returns `None` unless the first pass has copied all volumes as they are now.
     async fn surveys_if_unchanged(&self, first: &[VolumeSnapshot]) -> Option<Vec<Survey>> {
-        if first.iter().any(|snapshot| !snapshot.incompleteness.is_empty()) {
+        if !self.replicated.is_empty() || first.iter().any(|snapshot| !snapshot.incompleteness.is_empty()) {
             return None;
         }
 
@@ -227,8 +301,12 @@ impl Backup<'_> {
     }
 
     fn pod_uids(&self) -> BTreeSet<String> {
+        let mut uids: BTreeSet<String> =
+            self.replicated.iter().flat_map(|(_, volume)| volume.manager.users(&volume.name)).collect();
+
         let cache = self.node.cache.read();
-        self.sources.iter().flat_map(|source| self.node.volumes.pods_of_directory(&source.directory, &cache)).collect()
+        uids.extend(self.sources.iter().flat_map(|source| self.node.volumes.pods_of_directory(&source.directory, &cache)));
+        uids
     }
 
     /// If the runtime cannot tell which pods run, all count, and their hooks report the error.
@@ -240,19 +318,19 @@ impl Backup<'_> {
     }
 }
 
+fn with_survey(snapshot: VolumeSnapshot, Survey { has_sparse_files, disk_bytes }: Survey) -> VolumeSnapshot {
+    VolumeSnapshot { has_sparse_files, disk_bytes, ..snapshot }
+}
+
 fn result(
-    mut snapshots: Vec<VolumeSnapshot>,
-    surveys: &[Survey],
+    mut snapshots: Vec<(usize, VolumeSnapshot)>,
     inconsistency: Option<Inconsistency>,
     hooks: HookOutcome,
 ) -> VolumeBackupResult {
-    for (snapshot, survey) in snapshots.iter_mut().zip(surveys) {
-        snapshot.has_sparse_files = survey.has_sparse_files;
-        snapshot.disk_bytes = survey.disk_bytes;
-    }
+    snapshots.sort_by_key(|(index, _)| *index);
 
     VolumeBackupResult {
-        snapshots,
+        snapshots: snapshots.into_iter().map(|(_, snapshot)| snapshot).collect(),
         inconsistency: inconsistency.map(|inconsistency| inconsistency.to_string()).unwrap_or_default(),
         hook_failure: hooks.failure.unwrap_or_default(),
         hook_time_ms: hooks.time.as_millis() as u64,

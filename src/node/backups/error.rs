@@ -15,6 +15,10 @@ pub(crate) enum JobError {
     Io { path: PathBuf, source: io::Error },
     #[error(transparent)]
     Restic(#[from] ResticError),
+    #[error(transparent)]
+    Replicated(#[from] raftsman_node_replicated::MountError),
+    #[error("a replicated volume was not flushed within {0:?}; see `raftsman volume list`")]
+    FlushTimedOut(std::time::Duration),
     #[error("unexpected output of restic {0}")]
     Output(&'static str),
     #[error("the job was cancelled")]

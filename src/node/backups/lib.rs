@@ -8,6 +8,7 @@ mod backup;
 mod error;
 mod hooks;
 mod relay;
+mod replicated;
 mod reserve;
 mod restore;
 mod scan;

@@ -4,7 +4,7 @@
 //! wait while it is absent, as they do for any directory that is known to have existed.
 
 use crate::error::JobError;
-use crate::workspace::{SCRATCH, VOLUME, Workspace};
+use crate::workspace::{SCRATCH, Workspace};
 use crate::{Node, on_path, sparse};
 use raftsman_node_volumes::DirectoryState;
 use raftsman_proto::v1::volume_restore_result::Outcome;
@@ -26,6 +26,15 @@ pub(crate) struct Job {
     token: String,
     is_ordered: bool,
     disk_bytes: u64,
+}
+
+/// Where the files of a snapshot go.
+#[derive(Clone, Copy)]
+pub(crate) enum Target<'a> {
+    /// [`Workspace::staged`].
+    Staged,
+    /// The root of a file system.
+    Mounted(&'a Path),
 }
 
 impl Job {
@@ -51,6 +60,10 @@ pub(crate) async fn run(
     job: &Job,
     cancel: &CancellationToken,
 ) -> Result<Outcome, JobError> {
+    if let Some(volume) = node.find_replicated(&job.volume) {
+        return cancel.run_until_cancelled(volume.restore(workspace, job)).await.unwrap_or(Err(JobError::Cancelled));
+    }
+
     let local = node.find(&job.volume).await?;
     let token_file = node.volumes.backup_work_dir().join(TOKENS).join(local.directory.file_name().unwrap_or_default());
     let last_token = tokio::fs::read_to_string(&token_file).await.ok();
@@ -62,12 +75,12 @@ pub(crate) async fn run(
     let scratch = workspace.scratch();
     node.reserve.check(&scratch, job.disk_bytes).await?;
     tokio::select! {
-        downloaded = download(workspace, job) => downloaded?,
+        downloaded = download(workspace, job, Target::Staged) => downloaded?,
         error = node.reserve.reached(&scratch) => return Err(error),
         () = cancel.cancelled() => return Err(JobError::Cancelled),
     }
 
-    let staged = scratch.join(VOLUME.trim_start_matches('/'));
+    let staged = workspace.staged();
     on_path(&staged, sync_directory).await?;
 
     // Meanwhile someone may have mounted the volume's disk, or accepted its loss.
@@ -87,12 +100,16 @@ pub(crate) async fn run(
     .await
 }
 
-async fn download(workspace: &Workspace, job: &Job) -> Result<(), JobError> {
-    // Before the rest, so that restic sets the times of their directories afterwards.
-    let written = if job.has_sparse_files { sparse::restore(workspace, &job.volume).await? } else { Vec::new() };
+pub(crate) async fn download(workspace: &Workspace, job: &Job, target: Target<'_>) -> Result<(), JobError> {
+    let (root, mut command, parent_in_jail) = match target {
+        Target::Staged => (workspace.staged(), workspace.restic(0, &job.volume, None)?, SCRATCH),
+        Target::Mounted(root) => (root.to_owned(), workspace.restic_into(&job.volume, root)?, "/"),
+    };
 
-    let mut command = workspace.restic(0, &job.volume, None)?;
-    command.args(["restore", "--no-lock", "--quiet", "--target", SCRATCH, &job.volume.snapshot]);
+    // Before the rest, so that restic sets the times of their directories afterwards.
+    let written = if job.has_sparse_files { sparse::restore(workspace, &job.volume, &root).await? } else { Vec::new() };
+
+    command.args(["restore", "--no-lock", "--quiet", "--target", parent_in_jail, &job.volume.snapshot]);
     for path in &written {
         command.arg(sparse::exclusion(path));
     }

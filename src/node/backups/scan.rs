@@ -46,6 +46,14 @@ pub(crate) struct Survey {
     pub(crate) disk_bytes: u64,
 }
 
+impl Survey {
+    /// Of a volume that nothing writes to. Blocks.
+    pub(crate) fn of_still(directory: &Path) -> io::Result<Self> {
+        let mut walk = Walk { threshold: Duration::MAX, on_change: OnChange::Stop, survey: Self::default() };
+        walk.run(directory).map(|_| walk.survey)
+    }
+}
+
 impl Baseline {
     pub(crate) fn establish(directory: &Path) -> io::Result<Self> {
         let root = File::open(directory)?;

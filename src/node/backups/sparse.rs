@@ -69,8 +69,8 @@ struct Attribute {
     value: Option<String>,
 }
 
-/// Writes these files into the workspace, which has no others yet, and returns their paths in the snapshot.
-pub(crate) async fn restore(workspace: &Workspace, volume: &JobVolume) -> Result<Vec<String>, JobError> {
+/// Writes these files below `root`, which has no others yet, and returns their paths in the snapshot.
+pub(crate) async fn restore(workspace: &Workspace, volume: &JobVolume, root: &Path) -> Result<Vec<String>, JobError> {
     let restic = |arguments: &[&str]| -> Result<Process, JobError> {
         Ok(Process::spawn(workspace.restic(0, volume, None)?.arg("--no-lock").args(arguments))?)
     };
@@ -93,7 +93,7 @@ pub(crate) async fn restore(workspace: &Workspace, volume: &JobVolume) -> Result
         let node = trees.get(&parent_tree).and_then(|tree| tree.nodes.iter().find(|node| node.name == name));
         let Some(node) = node.cloned() else { continue };
 
-        let target = workspace.scratch().join(path.trim_start_matches('/'));
+        let target = root.join(path[VOLUME.len()..].trim_start_matches('/'));
         on_path(&target, |target| fs::create_dir_all(target.parent().unwrap_or(target))).await?;
 
         let identity = (node.device_id, node.inode);
@@ -153,7 +153,7 @@ fn largest(counts: BTreeMap<Match, u64>) -> Vec<Match> {
 /// JSON has the replacement character for bytes that are not UTF-8, so such a path is not the file's.
 fn is_in_volume(path: &str) -> bool {
     let is_plain = |rest: &Path| rest.components().all(|part| matches!(part, Component::Normal(_)));
-    Path::new(path).strip_prefix(VOLUME).is_ok_and(is_plain) && !path.contains(char::REPLACEMENT_CHARACTER)
+    path.starts_with(VOLUME) && Path::new(path).strip_prefix(VOLUME).is_ok_and(is_plain) && !path.contains(char::REPLACEMENT_CHARACTER)
 }
 
 async fn write_file(mut dump: Process, target: &Path, node: TreeNode) -> Result<(), JobError> {

@@ -41,15 +41,29 @@ impl Workspace {
         Ok(Self { directory: directory.await?, program, server })
     }
 
-    /// The only directory that restic can write to. It is on the volumes' file system.
+    /// The directory that restic can always write to. It is on the file system of the local-path volumes.
     pub(crate) fn scratch(&self) -> PathBuf {
         self.directory.join("scratch")
     }
 
+    /// Where `restic restore` puts a volume's files in [`Self::scratch`].
+    pub(crate) fn staged(&self) -> PathBuf {
+        self.scratch().join(VOLUME.trim_start_matches('/'))
+    }
+
     /// A restic command for the repository of the job's volume with this index. It sees `source` as [`VOLUME`].
     pub(crate) fn restic(&self, index: usize, volume: &JobVolume, source: Option<&Path>) -> Result<Command, JobError> {
+        self.jail(index, volume, source.map(|source| Bind { source: source.into(), target: VOLUME.into(), is_writable: false }))
+    }
+
+    /// A restic command for the job's only volume that can write to `target`, as [`VOLUME`].
+    pub(crate) fn restic_into(&self, volume: &JobVolume, target: &Path) -> Result<Command, JobError> {
+        self.jail(0, volume, Some(Bind { source: target.into(), target: VOLUME.into(), is_writable: true }))
+    }
+
+    fn jail(&self, index: usize, volume: &JobVolume, files: Option<Bind>) -> Result<Command, JobError> {
         let mut binds = vec![Bind { source: self.scratch(), target: SCRATCH.into(), is_writable: true }];
-        binds.extend(source.map(|source| Bind { source: source.into(), target: VOLUME.into(), is_writable: false }));
+        binds.extend(files);
 
         let command = jailed_command(&self.program, &self.directory.join("root"), &binds);
         let mut command = command.map_err(ResticError::from)?;

@@ -75,7 +75,7 @@ impl Exclusion {
     pub fn as_str(self) -> &'static str {
         match self {
             Self::OptedOut => "it has opted out",
-            Self::OtherClass => "it is not a local-path volume",
+            Self::OtherClass => "it is neither a local-path nor a replicated volume",
             Self::Ephemeral => "it is an ephemeral volume",
             Self::NeverMounted => "no pod has mounted it yet",
             Self::BeingRestored => "it is being restored",
@@ -119,6 +119,7 @@ pub struct ClaimedVolume {
     pub claim: String,
     pub name: String,
     pub uid: String,
+    /// That of its directory, or the one that is to read a replicated volume.
     pub node: String,
     pub class: String,
     pub capacity: String,
@@ -127,6 +128,9 @@ pub struct ClaimedVolume {
     /// The volume has outlived the claim, whose name another claim may have now.
     #[serde(default)]
     pub is_released: bool,
+    /// `None` unless it is a replicated volume. It changes whenever the file system is attached or detached.
+    #[serde(default)]
+    pub attachment: Option<String>,
 }
 
 /// The outcome of one [`Run`] for one volume.

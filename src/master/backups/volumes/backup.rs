@@ -251,7 +251,7 @@ impl Leader {
         let mut volumes = Vec::new();
         for volume in group {
             let repository = self.current_repository(root, &context.catalog, volume).await?;
-            let snapshot = last_snapshot(&context.catalog, &repository).await?.unwrap_or_default();
+            let snapshot = last_snapshot(&context.catalog, volume, &repository).await?.unwrap_or_default();
             let password = repository.record.password.clone();
 
             volumes.push(JobVolume { name: volume.name.clone(), uid: volume.uid.clone(), password, snapshot });
@@ -352,16 +352,25 @@ impl Leader {
     }
 }
 
-/// The newest recorded snapshot, unless it has vanished.
-async fn last_snapshot(catalog: &Catalog, repository: &OpenRepository) -> Result<Option<String>, VolumeError> {
-    let copies = catalog.copies_of(&repository.record.volume_uid);
-    let last = copies
-        .iter()
-        .rev()
-        .find_map(|copy| copy.snapshot.as_ref().filter(|snapshot| snapshot.repository == repository.record.id));
-    let Some(last) = last else { return Ok(None) };
+/// The newest recorded snapshot, unless it has vanished, or its timestamps may not show what has changed since.
+async fn last_snapshot(
+    catalog: &Catalog,
+    volume: &ClaimedVolume,
+    repository: &OpenRepository,
+) -> Result<Option<String>, VolumeError> {
+    let last = catalog.copies_of(&volume.uid).iter().rev().find_map(|copy| {
+        let snapshot = copy.snapshot.as_ref().filter(|snapshot| snapshot.repository == repository.record.id)?;
+        Some((copy, snapshot))
+    });
+    let Some((copy, snapshot)) = last else { return Ok(None) };
 
-    Ok(repository.has_snapshot(&last.id).await?.then(|| last.id.clone()))
+    // Only a flush with the pods frozen leaves a replicated volume's blocks as new as its timestamps.
+    let is_exact = copy.quality == Quality::Consistent && copy.volume.attachment == volume.attachment;
+    if volume.attachment.is_some() && !is_exact {
+        return Ok(None);
+    }
+
+    Ok(repository.has_snapshot(&snapshot.id).await?.then(|| snapshot.id.clone()))
 }
 
 fn missing_copy(run: &Run, volume: &ClaimedVolume) -> VolumeCopy {

@@ -1,8 +1,10 @@
 //! Decides which volumes are to be backed up together, and which to be restored.
 
 use super::catalog::Catalog;
+use super::replicated;
 use k8s_openapi::api::core::v1::{Namespace, PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use raftsman_api::replicated::{Record, group_name};
 use raftsman_api::tenant;
 use raftsman_api::volumes::{DeleteOrder, POD_CLAIM_INDEX, directory_node, is_bound_to, was_directory_created};
 use raftsman_backup::volumes::{
@@ -65,15 +67,33 @@ pub(super) fn plan(view: &View, catalog: &Catalog) -> Coverage {
     Coverage { groups: group(volumes), uncovered }
 }
 
+/// Whether nodes can copy and restore the volume.
+pub(super) fn is_supported(volume: &PersistentVolume) -> bool {
+    directory_node(volume).is_some() || group_name(volume).is_some()
+}
+
+/// Whether a supported volume has held files, or is to get them.
+pub(super) fn has_data(volume: &PersistentVolume) -> bool {
+    if group_name(volume).is_none() {
+        return was_directory_created(volume);
+    }
+
+    let record = Record::of(volume);
+    record.is_restoring || !record.is_unformatted || annotation(&volume.metadata, MOVED_FROM).is_some()
+}
+
+/// A replicated volume stays closed even if its restore was refused, and may then hold a part of the files.
+fn is_being_restored(view: &View, catalog: &Catalog, volume: &PersistentVolume) -> bool {
+    Record::of(volume).is_restoring || pending_restore(view.epoch(), catalog, volume).is_some()
+}
+
 /// Whether a volume that no claim is bound to keeps the data of an earlier one.
 fn is_retained(volume: &PersistentVolume) -> bool {
     let Some(spec) = &volume.spec else { return false };
-    let has_data = match directory_node(volume) {
-        Some(_) => was_directory_created(volume),
-        None => spec.claim_ref.as_ref().is_some_and(|claim| claim.uid.is_some()),
-    };
+    let was_bound = spec.claim_ref.as_ref().is_some_and(|claim| claim.uid.is_some());
+    let was_used = if is_supported(volume) { has_data(volume) } else { was_bound };
 
-    has_data && spec.persistent_volume_reclaim_policy.as_deref() == Some("Retain")
+    was_used && spec.persistent_volume_reclaim_policy.as_deref() == Some("Retain")
 }
 
 /// A claim's choice is gone with the claim, so its volume is covered only if it was before.
@@ -96,11 +116,11 @@ fn cover_released(view: &View, catalog: &Catalog, volume: &PersistentVolume) -> 
 
     if had_opted_out {
         Err(uncovered(Exclusion::OptedOut))
-    } else if directory_node(volume).is_none() {
+    } else if !is_supported(volume) {
         Err(uncovered(Exclusion::OtherClass))
     } else if last_copy.is_none() {
         Err(uncovered(Exclusion::Released))
-    } else if pending_restore(view.epoch(), catalog, volume).is_some() {
+    } else if is_being_restored(view, catalog, volume) {
         Err(uncovered(Exclusion::BeingRestored))
     } else {
         Ok(described)
@@ -134,14 +154,14 @@ fn exclusion(
 
     if annotation(&claim.metadata, BACKUP_ANNOTATION).or(inherited) == Some("false") {
         Some(Exclusion::OptedOut)
-    } else if directory_node(volume).is_none() {
+    } else if !is_supported(volume) {
         Some(Exclusion::OtherClass)
     } else if objects::controller(&claim.metadata).is_some_and(|owner| owner.kind == "Pod") {
         Some(Exclusion::Ephemeral)
-    } else if !was_directory_created(volume) {
+    } else if !has_data(volume) {
         Some(Exclusion::NeverMounted)
     } else {
-        pending_restore(view.epoch(), catalog, volume).map(|_| Exclusion::BeingRestored)
+        is_being_restored(view, catalog, volume).then_some(Exclusion::BeingRestored)
     }
 }
 
@@ -190,7 +210,7 @@ pub(super) fn pending_restores(view: &View, catalog: &Catalog) -> Vec<PendingRes
 
 /// After a restore of the cluster, each volume's node is offered its copy once. It declines if it has the data.
 pub(super) fn pending_restore(epoch: u64, catalog: &Catalog, volume: &PersistentVolume) -> Option<PendingRestore> {
-    if directory_node(volume).is_none() || DeleteOrder::from_volume(volume).is_some() {
+    if !is_supported(volume) || DeleteOrder::from_volume(volume).is_some() {
         return None;
     }
 
@@ -202,7 +222,7 @@ pub(super) fn pending_restore(epoch: u64, catalog: &Catalog, volume: &Persistent
             let mut copies = lineage(volume).flat_map(|uid| catalog.copies_of(uid));
             let has_ended = status.as_ref().is_some_and(|status| status.phase.is_final());
             let has_been_copied = copies.any(|copy| copy.epoch == epoch && copy.snapshot.is_some());
-            if has_ended || has_been_copied || !was_directory_created(volume) {
+            if has_ended || has_been_copied || !has_data(volume) {
                 return None;
             }
             copy_to_restore(catalog, volume)?.name()
@@ -233,18 +253,21 @@ pub(super) fn restore_status(epoch: u64, volume: &PersistentVolume) -> Option<Re
 pub(super) fn describe(volume: &PersistentVolume) -> ClaimedVolume {
     let spec = volume.spec.clone().unwrap_or_default();
     let claim = spec.claim_ref.unwrap_or_default();
+    let record = group_name(volume).map(|_| Record::of(volume));
+    let node = record.as_ref().map_or(directory_node(volume), replicated::reader);
 
     ClaimedVolume {
         namespace: claim.namespace.unwrap_or_default(),
         claim: moved_claim(volume).or(claim.name).unwrap_or_default(),
         name: volume.metadata.name.clone().unwrap_or_default(),
         uid: volume.metadata.uid.clone().unwrap_or_default(),
-        node: directory_node(volume).unwrap_or_default().to_owned(),
+        node: node.unwrap_or_default().to_owned(),
         class: spec.storage_class_name.unwrap_or_default(),
         capacity: spec.capacity.and_then(|mut capacity| capacity.remove("storage")).unwrap_or_default().0,
         access_modes: spec.access_modes.unwrap_or_default(),
         reclaim_policy: spec.persistent_volume_reclaim_policy.unwrap_or_default(),
         is_released: false,
+        attachment: record.as_ref().map(replicated::attachment),
     }
 }
 

@@ -15,6 +15,7 @@ mod job;
 mod maintenance;
 mod operations;
 mod problems;
+mod replicated;
 mod repository;
 mod restore;
 mod retention;

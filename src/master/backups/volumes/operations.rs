@@ -4,7 +4,6 @@ use super::catalog::{Catalog, Record};
 use super::error::VolumeError;
 use super::{LEVEL, VolumeBackups, coverage};
 use jiff::Timestamp;
-use raftsman_api::volumes::{directory_node, was_directory_created};
 use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::Operation;
 use raftsman_backup::volumes::{Listing, RUN_ID_FORMAT, RestorePhase, RestoreStatus, Run, VolumeRestore, run_time};
@@ -109,7 +108,7 @@ pub(super) fn restores(view: &View, catalog: &Catalog) -> Vec<VolumeRestore> {
     let epoch = view.epoch();
     let mut restores = Vec::new();
 
-    for object in coverage::volumes(view).filter(|volume| directory_node(volume).is_some()) {
+    for object in coverage::volumes(view).filter(|volume| coverage::is_supported(volume)) {
         let volume = coverage::describe(&object);
         let status = match coverage::pending_restore(epoch, catalog, &object) {
             Some(pending) => {
@@ -121,7 +120,7 @@ pub(super) fn restores(view: &View, catalog: &Catalog) -> Vec<VolumeRestore> {
         let is_from_backup =
             view.by_uid(&volume.uid).is_some_and(|stored| stored.revision < view.epoch_start_revision());
         let lacks_copy =
-            is_from_backup && was_directory_created(&object) && coverage::copy_to_restore(catalog, &object).is_none();
+            is_from_backup && coverage::has_data(&object) && coverage::copy_to_restore(catalog, &object).is_none();
         let status = status.or_else(|| {
             let message = "the backup has no whole copy of it".to_owned();
             lacks_copy.then(|| RestoreStatus { phase: RestorePhase::Refused, message, ..RestoreStatus::default() })

@@ -4,10 +4,13 @@ use super::catalog::{Catalog, Repository};
 use super::coverage::{self, PendingRestore};
 use super::error::VolumeError;
 use super::job::node_error;
+use super::replicated::{self, RestoreStep};
 use super::repository::OpenRepository;
 use super::session::{Access, Session};
 use super::{BATCH_DELAY, Leader};
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1::PersistentVolume;
+use raftsman_api::replicated::{RECORD_ANNOTATION, Record};
 use raftsman_apiserver::write::{Caller, Target};
 use raftsman_backup::volumes::{RESTORE_ORDER, RESTORE_STATUS, RestorePhase, RestoreStatus, Snapshot};
 use raftsman_master_base::tables;
@@ -15,6 +18,7 @@ use raftsman_proto::v1::volume_job_input::Input;
 use raftsman_proto::v1::volume_job_output::Output;
 use raftsman_proto::v1::volume_restore_result::Outcome;
 use raftsman_proto::v1::{JobVolume, VolumeRestoreJob};
+use raftsman_reconciler::objects;
 use raftsman_util::task;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -72,9 +76,14 @@ impl Leader {
 
         let mut delay = FIRST_RETRY_DELAY;
         loop {
-            let slot = slots.acquire().await;
-            let outcome = self.attempt(&restore, &mut status).await;
-            drop(slot);
+            let outcome = match self.choose_node(&restore, &mut status).await {
+                Ok(Some(node)) => {
+                    let _slot = slots.acquire().await;
+                    self.attempt(&restore, &node, &mut status).await
+                }
+                Ok(None) => Ok((RestorePhase::Kept, String::new())),
+                Err(error) => Err(error),
+            };
 
             (status.phase, status.message) =
                 outcome.unwrap_or_else(|error| (RestorePhase::Retrying, error.to_string()));
@@ -89,9 +98,45 @@ impl Leader {
         }
     }
 
+    /// Waits until a node can write the files. Returns `None` if the volume is known to have data.
+    async fn choose_node(&self, restore: &PendingRestore, status: &mut RestoreStatus) -> Result<Option<String>, VolumeError> {
+        if restore.volume.attachment.is_none() {
+            return Ok(Some(restore.volume.node.clone()));
+        }
+
+        let store = &*self.master.store;
+        loop {
+            let (previous, step, changed) = {
+                let view = store.view();
+                let volume = view.by_uid(&restore.volume.uid).and_then(|object| objects::decode::<PersistentVolume>(object));
+                let volume = volume.ok_or(VolumeError::Conflict)?;
+
+                let nodes = replicated::read_nodes(&view);
+                let step = replicated::plan_restore(&volume, &nodes, view.epoch(), Timestamp::now().as_second());
+                (Record::of(&volume), step, tables::changed(store, &["persistentvolumes", "nodes"], &view))
+            };
+
+            match step {
+                RestoreStep::Keep => return Ok(None),
+                RestoreStep::WriteOn(node) => return Ok(Some(node)),
+                RestoreStep::Recreate(record) => {
+                    self.modify(restore, |volume| with_record(volume, restore, &previous, &record)).await?;
+                }
+                RestoreStep::Wait(awaited) => {
+                    (status.phase, status.message) = (RestorePhase::Waiting, awaited);
+                    self.record(restore, status).await?;
+                }
+            }
+
+            changed.await;
+            tokio::time::sleep(BATCH_DELAY).await;
+        }
+    }
+
     async fn attempt(
         &self,
         restore: &PendingRestore,
+        node: &str,
         status: &mut RestoreStatus,
     ) -> Result<(RestorePhase, String), VolumeError> {
         let catalog = Catalog::read(&self.master.store.view())?;
@@ -104,7 +149,7 @@ impl Leader {
 
         // The token must be stored before a node can act on it. A retry keeps showing the last error until data flows.
         if status.phase == RestorePhase::Waiting {
-            status.phase = RestorePhase::Running;
+            (status.phase, status.message) = (RestorePhase::Running, String::new());
         }
         self.record(restore, status).await?;
 
@@ -127,7 +172,7 @@ impl Leader {
             disk_bytes: snapshot.disk_bytes,
         });
 
-        let mut job = pin!(self.run_job(&volume.node, job, &session));
+        let mut job = pin!(self.run_job(node, job, &session));
         let output = loop {
             if let Ok(output) = tokio::time::timeout(PROGRESS_INTERVAL, &mut job).await {
                 break output;
@@ -162,12 +207,20 @@ impl Leader {
     }
 
     async fn record(&self, restore: &PendingRestore, status: &RestoreStatus) -> Result<(), VolumeError> {
+        self.modify(restore, |volume| with_status(volume, restore, status)).await
+    }
+
+    async fn modify(
+        &self,
+        restore: &PendingRestore,
+        change: impl Fn(&Value) -> Option<Value> + Send + Sync,
+    ) -> Result<(), VolumeError> {
         let target =
             Target::named("", "v1", "persistentvolumes", "", &restore.volume.name).ok_or(VolumeError::Conflict)?;
         // After a restore, a webhook's own pod may be waiting for this volume.
         let caller = Caller { skips_admission: true, ..Caller::leader(self.term) };
 
-        let written = self.master.api.modify(&caller, &target, |volume| with_status(volume, restore, status)).await;
+        let written = self.master.api.modify(&caller, &target, change).await;
         written.map(drop).map_err(|status| VolumeError::Api(status.message))
     }
 }
@@ -190,6 +243,18 @@ fn conclude(restore: &PendingRestore, output: &Output) -> Result<(RestorePhase, 
     }
 }
 
+/// Returns `None` if the record is no longer the one that the plan was made for.
+fn with_record(volume: &Value, restore: &PendingRestore, previous: &Record, record: &Record) -> Option<Value> {
+    let current: Record = serde_json::from_str(volume["metadata"]["annotations"][RECORD_ANNOTATION].as_str()?).ok()?;
+    if volume["metadata"]["uid"] != *restore.volume.uid || current != *previous {
+        return None;
+    }
+
+    let mut new = volume.clone();
+    new["metadata"]["annotations"][RECORD_ANNOTATION] = record.annotation().into();
+    Some(new)
+}
+
 /// Returns `None` if nothing changes, or if the volume or its order is no longer that of this restore.
 pub(super) fn with_status(volume: &Value, restore: &PendingRestore, status: &RestoreStatus) -> Option<Value> {
     let order = volume["metadata"]["annotations"][RESTORE_ORDER].as_str();
@@ -201,6 +266,11 @@ pub(super) fn with_status(volume: &Value, restore: &PendingRestore, status: &Res
     let mut new = volume.clone();
     let annotations = &mut new["metadata"]["annotations"];
     annotations[RESTORE_STATUS] = json!(status).to_string().into();
+    if matches!(status.phase, RestorePhase::Restored | RestorePhase::Kept)
+        && let Some(record) = annotations.get(RECORD_ANNOTATION).and_then(Value::as_str).and_then(replicated::release)
+    {
+        annotations[RECORD_ANNOTATION] = record.into();
+    }
     if status.phase.is_final() {
         annotations.as_object_mut()?.remove(RESTORE_ORDER);
     }

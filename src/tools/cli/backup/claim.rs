@@ -10,7 +10,9 @@ use anyhow::{Context, bail, ensure};
 use clap::Args;
 use futures::future::LocalBoxFuture;
 use http::Method;
+use raftsman_api::replicated::{self, RECORD_ANNOTATION, Record};
 use raftsman_api::volumes::{DIRECTORY_CREATED, HOSTNAME, LOCAL_PATH, LOCAL_PATH_NODE, PROVISIONED_BY};
+use raftsman_apimachinery::quantity::Quantity;
 use raftsman_apimachinery::value::At;
 use raftsman_backup::volumes::{
     BACKUPS_PATH, ClaimedVolume, Listing, Quality, RESTORE_ORDER, RESTORE_STATUS, RestorePhase, VolumeCopy, best_copy,
@@ -21,6 +23,15 @@ use std::process::ExitCode;
 
 const VOLUMES: &str = "/api/v1/persistentvolumes";
 const VOLUME_PREFIX: &str = "restored-";
+/// A new file system needs this for its journal, and a quarter of the files' size for their metadata.
+const FILE_SYSTEM_BYTES: u64 = 64 << 20;
+
+/// Where the data of a new volume goes.
+enum Placement {
+    /// A directory on this Node.
+    Node(Value),
+    Replicated,
+}
 
 /// The options of `raftsman restore` that work on a running cluster.
 #[derive(Debug, Args)]
@@ -40,7 +51,10 @@ pub struct VolumeOptions {
     /// Namespace of the new claim [default: that of the original]
     #[arg(long, value_name = "NAMESPACE", requires = "claim", help_heading = "Volumes")]
     to_namespace: Option<String>,
-    /// Node of the new claim [default: that of the original]
+    /// Storage class of the new claim, of local-path or replicated volumes [default: that of the original]
+    #[arg(long, value_name = "CLASS", requires = "claim", help_heading = "Volumes")]
+    to_class: Option<String>,
+    /// Node of a new local-path claim [default: that of the original]
     #[arg(long, value_name = "NODE", requires = "claim", help_heading = "Volumes")]
     to_node: Option<String>,
     /// Accept a copy that lacks some files
@@ -111,9 +125,11 @@ impl VolumeOptions {
         let claim = match read_if_exists(cluster, &format!("{claims}/{name}")).await? {
             Some(claim) => claim,
             None => {
-                self.node(cluster, copy).await?;
+                let placement = self.placement(cluster, copy).await?;
+                let class = self.to_class.as_deref().unwrap_or(&copy.volume.class);
                 let volume = format!("{VOLUME_PREFIX}{:016x}", rand::random::<u64>());
-                cluster.write(Method::POST, &claims, "application/json", &new_claim(copy, name, &volume)).await?
+                let claim = new_claim(copy, name, &volume, class, &capacity(copy, &placement));
+                cluster.write(Method::POST, &claims, "application/json", &claim).await?
             }
         };
 
@@ -121,14 +137,14 @@ impl VolumeOptions {
         let path = format!("{VOLUMES}/{volume_name}");
         let Some(volume) = read_if_exists(cluster, &path).await? else {
             ensure!(volume_name.starts_with(VOLUME_PREFIX) && claim.text("status.phase") != "Lost", taken());
-            let volume = new_volume(copy, &claim, &self.node(cluster, copy).await?);
+            let volume = new_volume(copy, &claim, &self.placement(cluster, copy).await?);
             cluster.write(Method::POST, VOLUMES, "application/json", &volume).await?;
             return Ok(volume_name.to_owned());
         };
 
         // A tenant can make a claim name any volume.
         let is_own = volume.text("spec.claimRef.uid") == claim.text("metadata.uid")
-            && volume.text("spec.csi.driver") == LOCAL_PATH;
+            && [LOCAL_PATH, replicated::DRIVER].contains(&volume.text("spec.csi.driver"));
         ensure!(is_own, taken());
 
         let earlier_order = volume.at("metadata.annotations")[RESTORE_ORDER].as_str();
@@ -141,10 +157,27 @@ impl VolumeOptions {
         Ok(volume_name.to_owned())
     }
 
-    async fn node(&self, cluster: &Cluster, copy: &VolumeCopy) -> anyhow::Result<Value> {
+    async fn placement(&self, cluster: &Cluster, copy: &VolumeCopy) -> anyhow::Result<Placement> {
+        let is_replicated = match &self.to_class {
+            None => copy.volume.attachment.is_some(),
+            Some(name) => {
+                let path = format!("/apis/storage.k8s.io/v1/storageclasses/{}", path_segment(name)?);
+                let class = read_if_exists(cluster, &path).await?;
+                match class.with_context(|| format!("there is no storage class {name}"))?.text("provisioner") {
+                    replicated::DRIVER => true,
+                    LOCAL_PATH => false,
+                    _ => bail!("class {name} is neither local-path nor replicated; restore first, and then move the claim"),
+                }
+            }
+        };
+        if is_replicated {
+            ensure!(self.to_node.is_none(), "a replicated volume has no single node; omit --to-node, or add --to-class");
+            return Ok(Placement::Replicated);
+        }
+
         let name = path_segment(self.to_node.as_deref().unwrap_or(&copy.volume.node))?;
         let node = read_if_exists(cluster, &format!("/api/v1/nodes/{name}")).await?;
-        node.with_context(|| format!("there is no node {name}; choose one with --to-node"))
+        node.map(Placement::Node).with_context(|| format!("there is no node {name}; choose one with --to-node"))
     }
 }
 
@@ -208,34 +241,39 @@ async fn read_if_exists(cluster: &Cluster, path: &str) -> anyhow::Result<Option<
     }
 }
 
-fn new_claim(copy: &VolumeCopy, name: &str, volume: &str) -> Value {
+/// A local-path volume can hold more than its capacity, but a replicated one cannot.
+fn capacity(copy: &VolumeCopy, placement: &Placement) -> String {
+    let original = &copy.volume.capacity;
+    if copy.volume.attachment.is_some() || !matches!(placement, Placement::Replicated) {
+        return original.clone();
+    }
+
+    let files = copy.snapshot.as_ref().map_or(0, |snapshot| snapshot.disk_bytes);
+    let needed = replicated::size_for(files.saturating_add(files / 4 + FILE_SYSTEM_BYTES));
+    let needed = Quantity::from_bytes(i64::try_from(needed).unwrap_or(i64::MAX));
+    if original.parse().is_ok_and(|size: Quantity| size >= needed) { original.clone() } else { needed.to_string() }
+}
+
+fn new_claim(copy: &VolumeCopy, name: &str, volume: &str, class: &str, capacity: &str) -> Value {
     json!({
         "apiVersion": "v1",
         "kind": "PersistentVolumeClaim",
         "metadata": { "name": name },
         "spec": {
             "accessModes": copy.volume.access_modes,
-            "resources": { "requests": { "storage": copy.volume.capacity } },
-            "storageClassName": copy.volume.class,
+            "resources": { "requests": { "storage": capacity } },
+            "storageClassName": class,
             "volumeName": volume,
         },
     })
 }
 
-/// Its directory counts as created, so a node waits for the data rather than create an empty one.
-fn new_volume(copy: &VolumeCopy, claim: &Value, node: &Value) -> Value {
+fn new_volume(copy: &VolumeCopy, claim: &Value, placement: &Placement) -> Value {
     let name = claim.text("spec.volumeName");
-    let node_name = node.text("metadata.name");
-    let hostname = node.at("metadata.labels")[HOSTNAME].as_str().unwrap_or(node_name);
-    let affinity = json!({ "matchExpressions": [{ "key": HOSTNAME, "operator": "In", "values": [hostname] }] });
-
-    json!({
+    let mut volume = json!({
         "apiVersion": "v1",
         "kind": "PersistentVolume",
-        "metadata": {
-            "name": name,
-            "annotations": { PROVISIONED_BY: LOCAL_PATH, DIRECTORY_CREATED: "true", RESTORE_ORDER: copy.name() },
-        },
+        "metadata": { "name": name, "annotations": { RESTORE_ORDER: copy.name() } },
         "spec": {
             "accessModes": claim.at("spec.accessModes"),
             "capacity": claim.at("spec.resources.requests"),
@@ -246,12 +284,34 @@ fn new_volume(copy: &VolumeCopy, claim: &Value, node: &Value) -> Value {
                 "name": claim.text("metadata.name"),
                 "uid": claim.text("metadata.uid"),
             },
-            "csi": { "driver": LOCAL_PATH, "volumeHandle": name, "volumeAttributes": { LOCAL_PATH_NODE: node_name } },
-            "nodeAffinity": { "required": { "nodeSelectorTerms": [affinity] } },
             "persistentVolumeReclaimPolicy": copy.volume.reclaim_policy,
             "storageClassName": claim.text("spec.storageClassName"),
         },
-    })
+    });
+
+    match placement {
+        Placement::Node(node) => place_on_node(&mut volume, name, node),
+        Placement::Replicated => {
+            let record = Record { is_new: true, is_unformatted: true, is_restoring: true, ..Record::default() };
+            volume["metadata"]["annotations"][PROVISIONED_BY] = replicated::DRIVER.into();
+            volume["metadata"]["annotations"][RECORD_ANNOTATION] = record.annotation().into();
+            volume["spec"]["csi"] = json!({ "driver": replicated::DRIVER, "volumeHandle": name, "fsType": "ext4" });
+        }
+    }
+    volume
+}
+
+/// The directory counts as created, so the node waits for the data rather than create an empty one.
+fn place_on_node(volume: &mut Value, name: &str, node: &Value) {
+    let node_name = node.text("metadata.name");
+    let hostname = node.at("metadata.labels")[HOSTNAME].as_str().unwrap_or(node_name);
+    let affinity = json!({ "matchExpressions": [{ "key": HOSTNAME, "operator": "In", "values": [hostname] }] });
+
+    volume["metadata"]["annotations"][PROVISIONED_BY] = LOCAL_PATH.into();
+    volume["metadata"]["annotations"][DIRECTORY_CREATED] = "true".into();
+    volume["spec"]["csi"] =
+        json!({ "driver": LOCAL_PATH, "volumeHandle": name, "volumeAttributes": { LOCAL_PATH_NODE: node_name } });
+    volume["spec"]["nodeAffinity"] = json!({ "required": { "nodeSelectorTerms": [affinity] } });
 }
 
 #[cfg(test)]

@@ -35,7 +35,8 @@ fn describe(VolumeRestore { volume, status, copy }: &VolumeRestore) -> String {
         defect.map(|copy| format!("; that copy is {}: {}", copy.quality.as_str(), copy.reason)).unwrap_or_default();
 
     let state = match status.phase {
-        RestorePhase::Waiting => "waiting".to_owned(),
+        RestorePhase::Waiting if status.message.is_empty() => "waiting".to_owned(),
+        RestorePhase::Waiting => format!("waiting for {}", status.message),
         RestorePhase::Running => {
             format!("restoring {total} on node {}, {} downloaded", volume.node, size(status.transferred_bytes))
         }
