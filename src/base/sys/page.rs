@@ -19,11 +19,11 @@ pub struct PageFields {
     pub u64s: [AtomicU64; 3],
 }
 
-/// A mapped page. It is never unmapped, so forked children can keep using it.
+/// A mapped page. Dropping it does not unmap it, so forked children can keep using it.
 #[derive(Debug)]
 pub struct SharedPage(NonNull<PageFields>);
 
-// SAFETY: nothing but atomics is reached through it, and it is never unmapped.
+// SAFETY: nothing but atomics is reached through it, and it stays mapped while the value exists.
 unsafe impl Send for SharedPage {}
 // SAFETY: as above.
 unsafe impl Sync for SharedPage {}
@@ -43,6 +43,12 @@ impl SharedPage {
         Self::map(libc::MAP_SHARED, file.as_raw_fd())
     }
 
+    /// For a process that maps ever new pages.
+    pub fn unmap(self) {
+        // SAFETY: this value owns the mapping, and every reference into it borrows from the value, which ends here.
+        unsafe { libc::munmap(self.0.as_ptr().cast(), SIZE) };
+    }
+
     fn map(flags: i32, fd: RawFd) -> io::Result<Self> {
         // SAFETY: a new mapping at an address of the kernel's choice; the result is checked.
         let address =
@@ -58,8 +64,8 @@ impl std::ops::Deref for SharedPage {
     type Target = PageFields;
 
     fn deref(&self) -> &PageFields {
-        // SAFETY: a page is larger than the words and aligned for them, all bit patterns are valid, and it is never
-        // unmapped.
+        // SAFETY: a page is larger than the words and aligned for them, all bit patterns are valid, and it stays
+        // mapped while the value exists.
         unsafe { self.0.as_ref() }
     }
 }

@@ -33,6 +33,7 @@ pub mod problems;
 pub mod propagation;
 pub mod references;
 pub mod release;
+pub mod replicated;
 pub mod simulation;
 pub mod taints;
 pub mod tenant;

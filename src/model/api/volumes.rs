@@ -33,8 +33,8 @@ pub const CLAIM_CLASS_INDEX: &str = "claim-class";
 pub const VOLUME_CLASS_INDEX: &str = "volume-class";
 /// Index of volumes by their claim: `NAMESPACE/CLAIM`.
 pub const VOLUME_CLAIM_INDEX: &str = "volume-claim";
-/// Index by node of what a node needs besides its pods' claims: its local-path volumes, the volumes it must scrub, and
-/// its attachments.
+/// Index by node of what a node needs besides its pods' claims: its local-path and replicated volumes, the volumes it
+/// must scrub, and its attachments.
 pub const VOLUME_NODE_INDEX: &str = "volume-node";
 /// Index of attachments by their volume.
 pub const VOLUME_ATTACHMENT_INDEX: &str = "volume-attachment";

@@ -40,11 +40,18 @@ pub struct Ports {
     pub peer: u16,
     /// Nodes' port (gRPC, mutual TLS).
     pub node: u16,
+    /// Nodes' port for replicated volumes (mutual TLS). The default is not written, because 0.2 rejects the field.
+    #[serde(skip_serializing_if = "is_default_volumes_port")]
+    pub volumes: u16,
+}
+
+fn is_default_volumes_port(port: &u16) -> bool {
+    *port == Ports::default().volumes
 }
 
 impl Default for Ports {
     fn default() -> Self {
-        Self { api: 6443, peer: 6444, node: 6445 }
+        Self { api: 6443, peer: 6444, node: 6445, volumes: 6442 }
     }
 }
 
@@ -174,6 +181,12 @@ impl HostConfig {
     /// The parent cgroup of this host's pods.
     pub fn pods_cgroup(&self) -> &str {
         self.cgroup_parent.as_deref().unwrap_or("/raftsman")
+    }
+
+    /// The cgroup of the processes that serve replicated volumes. It is beside that of the pods, whose memory limit could
+    /// make these processes wait for the very writes that they must complete.
+    pub fn volumes_cgroup(&self) -> String {
+        format!("/{}-volumes", self.pods_cgroup().trim_matches('/'))
     }
 
     /// This host's entry in `masters`, if any.

@@ -49,7 +49,7 @@ pub use host::{CERTIFICATE_EXPIRY_ANNOTATION, HostConfig, MasterAddress, Pki, Po
 pub use join::{CaResponse, JoinRequest, JoinResponse};
 pub use key_dir::{NODE_SECRETS_KEY_FILE, key_dir_beside};
 pub use kubelet::{EVICTION_SIGNALS, ImageGcPolicy, KubeletConfig, ShutdownGracePeriods, Threshold};
-pub use lease_page::lease_page_path;
+pub use lease_page::{lease_page_path, volume_lease_dir};
 pub use load_balancer::{AddressPool, AddressRange, LoadBalancerConfig};
 pub use log_sinks::{LogSink, LogSinkKind, LogSourceKind};
 pub use logs::{ByteSize, LOG_STORE_DIRECTORY, LogsConfig};

@@ -16,7 +16,7 @@ masters:
 fn minimal_config_gets_defaults() {
     let config: HostConfig = serde_yaml::from_str(MINIMAL_CONFIG).unwrap();
     assert_eq!(config.validate(), Vec::<String>::new());
-    assert_eq!(config.ports, Ports { api: 6443, peer: 6444, node: 6445 });
+    assert_eq!(config.ports, Ports { api: 6443, peer: 6444, node: 6445, volumes: 6442 });
     assert_eq!(config.network.kubernetes_ip().unwrap().to_string(), "10.96.0.1");
     assert_eq!(config.network.cluster_dns_ip().unwrap().to_string(), "10.96.0.10");
 }

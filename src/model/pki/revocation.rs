@@ -98,6 +98,11 @@ impl RevocationList {
         record.wants == "gone" && replaced.is_some_and(|old| old.name == record.name && old.wants != "gone")
     }
 
+    /// The time of issue up to which the certificates of this node are revoked, for a process that has no list of its own.
+    pub fn node_revoked_until(&self, node: &str) -> Option<i64> {
+        self.revocations.get(&Revocation::key(Role::Node, node)).map(|revocation| revocation.issued_until)
+    }
+
     /// Checks that the certificate currently grants the role.
     ///
     /// # Errors

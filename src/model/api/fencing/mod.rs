@@ -125,6 +125,34 @@
 //! restore, the leader ignores a node's list until that node has sent a heartbeat. The node's report follows within
 //! moments; the steps below close that gap.
 //!
+//! # Replicated volumes
+//!
+//! A pod with a [replicated](crate::replicated) volume runs on a *volume lease*. If it has no other claim, rules 1 to 5
+//! do not apply to it ([`LeaseSource`]). Here `D` is [`crate::replicated::LEASE_DURATION`]. `raftsman_blocks` shows that
+//! a group accepts no write of a revoked attachment, and *releases* an attachment only when its holder has detached, or
+//! `G` after the start of the last renewal that a quorum granted. It accepts the next attachment only after that.
+//!
+//! 10. The node's volume process renews all attachments every second, without the agent. A pod's lease is `s + D`, where
+//!     `s` is the start of the oldest of its volumes' last granted renewals. The supervisor and its guard enforce it as
+//!     in rule 1. The supervisor thaws the pod when the lease is valid again.
+//!
+//! 11. A pod first uses an attachment only if the controller's order lists it, and then uses no other until the node
+//!     reboots. When one of its attachments ends, its lease ends for good, and its supervisor kills it.
+//!
+//! 12. A node detaches only when none of its pods uses the attachment, and the order lists none. The controller adds no
+//!     pod to an empty order, and no terminating pod to any.
+//!
+//! 13. The leader releases a terminating pod only when each of its groups has reported that it has no attachment on the
+//!     pod's node, and none is ordered there.
+//!
+//! **A released pod is frozen for good.** Each attachment that it used was released. By rule 12 that was a revocation,
+//! or else the pod had stopped. So its lease expired `G - D` before, and no quorum renews it. By rules 11 and 12, the pod
+//! gets no other attachment.
+//!
+//! **Pods on two nodes never run on one volume**, whatever the masters' records say, because by rule 10 a pod runs only
+//! while its attachment is not released. So this holds after a restore, a forced deletion, the deletion of a Node and
+//! `raftsman thaw`. Only a forced recovery of the volume breaks it, if the copies that it gives up still run.
+//!
 //! # Restores and recoveries
 //!
 //! A restore, a forced recovery and a rollback of the masters' disks discard writes. This breaks the argument in three
@@ -136,7 +164,9 @@
 //! - A pod's replacement is lost. The API shows the pod on its former node again, which starts it, while the
 //!   replacement keeps running as an orphan.
 //!
-//! The steps in `docs/fencing.md` therefore let every lease of the old history expire before the new history begins.
+//! None of this concerns volume leases. The steps in `docs/fencing.md` let every other lease of the old history expire
+//! before the new history begins.
+//!
 //! The operator stops all former masters, stops every agent, deletes its `node/fencing.json`, which holds the witness
 //! set and any thaw, and waits for `G`. All fenced pods are then frozen, and those with a fenced volume will be
 //! replaced.
@@ -151,9 +181,9 @@ mod volumes;
 mod witnesses;
 
 pub use failover::{
-    Failover, FailoverLookup, PROTECTED_CONDITION, REPLACED_CONDITION, RETURNED_REASON, RULES_ANNOTATION, Rules,
-    StorageLookup, WaitReason, chooses_freeze, fences_while_running, is_tied_to_node, may_be_remote, release_wait,
-    scratch_volume, storage_wait, unrevocable_volume, workload_wait,
+    Failover, FailoverLookup, LeaseSource, PROTECTED_CONDITION, REPLACED_CONDITION, RETURNED_REASON, RULES_ANNOTATION,
+    Rules, StorageLookup, WaitReason, chooses_freeze, fences_while_running, is_tied_to_node, may_be_remote,
+    release_wait, scratch_volume, storage_wait, unrevocable_volume, workload_wait,
 };
 pub use frozen::{FrozenReport, thaw_request_path};
 pub use volumes::{FENCED_VOLUMES_ANNOTATION, VOLUME_FENCING_ANNOTATION, VolumeFencingReport, fences_volumes};

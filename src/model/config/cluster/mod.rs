@@ -197,9 +197,13 @@ impl ClusterFile {
             mistakes.push("timing.defaultTolerationSeconds: must not be negative".to_owned());
         }
 
-        let Ports { api, peer, node } = self.ports;
+        let Ports { api, peer, node, volumes } = self.ports;
         if [api, peer, node].contains(&0) || api == peer || api == node || peer == node {
             mistakes.push("ports: api, peer and node must be three different ports other than 0".to_owned());
+        }
+        // A cluster from before this port existed may use its default for something else.
+        if volumes != Ports::default().volumes && [0, api, peer, node].contains(&volumes) {
+            mistakes.push("ports.volumes: must differ from 0 and from the other ports".to_owned());
         }
 
         for (index, host) in self.hosts.iter().enumerate() {

@@ -11,6 +11,7 @@ use crate::kinds::columns::{self, AGE, NAME, boolean, text};
 use crate::kinds::labels::deprecation_warning;
 use k8s_openapi::api::core::v1::TopologySelectorTerm;
 use k8s_openapi::api::storage::v1 as storage;
+use raftsman_api::replicated;
 use raftsman_api::volumes::{DEFAULT_CLASS_ANNOTATIONS, LOCAL_PATH, LOCAL_PATH_CLASS};
 use raftsman_apimachinery::cause::{immutable, invalid_each};
 use raftsman_apimachinery::format;
@@ -81,9 +82,11 @@ impl Kind for StorageClass {
     }
 
     fn validate_update(new: &storage::StorageClass, old: &storage::StorageClass, _: Option<Subresource>) -> Vec<Cause> {
-        // Rancher's provisioner installs a class with the built-in one's name. Existing volumes name their driver, so they stay usable.
-        let is_built_in = old.metadata.name.as_deref() == Some(LOCAL_PATH_CLASS) && old.provisioner == LOCAL_PATH;
-        if is_built_in && new.provisioner != LOCAL_PATH {
+        // Rancher's provisioner installs a class with a built-in one's name, as users may. Existing volumes name their driver, so they stay usable.
+        let built_in = [(LOCAL_PATH_CLASS, LOCAL_PATH), (replicated::CLASS, replicated::DRIVER)];
+        let is_built_in =
+            built_in.contains(&(old.metadata.name.as_deref().unwrap_or_default(), old.provisioner.as_str()));
+        if is_built_in && new.provisioner != old.provisioner {
             return Vec::new();
         }
         let mut causes = immutable("parameters", &new.parameters, &old.parameters);

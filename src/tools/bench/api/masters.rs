@@ -112,5 +112,5 @@ fn free_ports(addresses: &[Ipv4Addr]) -> anyhow::Result<Ports> {
         held.push(first);
     }
 
-    Ok(Ports { api: free[0], peer: free[1], node: free[2] })
+    Ok(Ports { api: free[0], peer: free[1], node: free[2], ..Ports::default() })
 }

@@ -13,12 +13,14 @@
 //! Freezing depends on storage alone, because it is decided when the pod starts, while owners and annotations can change
 //! later. That releases nothing early: a release follows an eviction or a deletion.
 
+mod lease;
 mod reason;
 mod release;
 mod storage;
 #[cfg(test)]
 mod tests;
 
+pub use lease::LeaseSource;
 pub use reason::WaitReason;
 pub use release::{PROTECTED_CONDITION, StorageLookup, release_wait, unrevocable_volume};
 pub use storage::{fences_while_running, is_tied_to_node, may_be_remote, scratch_volume, storage_wait};

@@ -3,7 +3,7 @@
 //! Freezing stops a pod's processes, but not the writes that its node's kernel has queued for network storage. They
 //! arrive when the network heals, after the replacement's, unless a detach has revoked the node's access.
 
-use super::{Rules, WaitReason, chooses_freeze, has_started, storage_wait};
+use super::{LeaseSource, Rules, WaitReason, chooses_freeze, has_started, storage_wait};
 use crate::fencing::{FencingPolicy, has_grant};
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeSpec, Pod, PodSpec, Volume};
 use raftsman_config::FencingMode;
@@ -35,6 +35,13 @@ pub fn release_wait(
     if let Some(volume) = unrevocable_volume(pod, mode, storage) {
         return Some(WaitReason::UnrevocableVolume(volume.to_owned()));
     }
+
+    // Such a pod needs no master to run, so it is fenced with any number of masters, and from its start.
+    if LeaseSource::of(pod, |claim| storage.bound_volume(claim)) == LeaseSource::Volumes {
+        let policy = FencingPolicy { freeze: mode != FencingMode::Kubernetes, ..policy };
+        return (!policy.fences(pod)).then_some(WaitReason::FencingDisabled);
+    }
+
     if !policy.fences(pod) {
         return Some(WaitReason::FencingDisabled);
     }

@@ -17,6 +17,7 @@ use crate::kinds::columns::{self, AGE, NAME, text, wide};
 use crate::kinds::labels::deprecation_warning;
 use crate::kinds::resource_list;
 use k8s_openapi::api::core::v1 as core;
+use raftsman_api::replicated;
 use raftsman_api::volumes::{BETA_CLASS_ANNOTATION, LOCAL_PATH, LOCAL_PATH_NODE, SCRUBBED_BY, VOLUME_PROTECTION};
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::quantity::Quantity;
@@ -255,6 +256,13 @@ impl Kind for PersistentVolume {
                 "volume-node",
                 object.at("spec.csi.volumeAttributes")[LOCAL_PATH_NODE].as_str().unwrap_or("").to_owned(),
             ));
+        }
+        if object.text("spec.csi.driver") == replicated::DRIVER {
+            let record = meta::annotation(object, replicated::RECORD_ANNOTATION);
+            let record = record.and_then(|text| serde_json::from_str::<replicated::Record>(text).ok());
+            index.extend(
+                record.into_iter().flat_map(|record| record.nodes.into_keys()).map(|node| ("volume-node", node)),
+            );
         }
         if let Some(node) = meta::annotation(object, SCRUBBED_BY) {
             index.push(("volume-node", node.to_owned()));
