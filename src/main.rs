@@ -37,6 +37,10 @@ fn main() -> ExitCode {
         return serve::run_resolver(&args[2..]);
     }
 
+    if let Some(result) = serve::run_if_volume_process(&args) {
+        return result.map_or_else(|error| report_error(&error.into()), |()| ExitCode::SUCCESS);
+    }
+
     if let Some(result) = envtest::run_if_linked(&args) {
         return result.unwrap_or_else(|error| report_error(&error));
     }

@@ -255,3 +255,17 @@ pub fn run_resolver(args: &[String]) -> ExitCode {
         Err(_) => ExitCode::FAILURE,
     }
 }
+
+/// Runs the volume process or a keeper, if the arguments name one. Both must begin with a single thread.
+pub fn run_if_volume_process(args: &[String]) -> Option<std::io::Result<()>> {
+    use raftsman_node_replicated::process;
+
+    match args.get(1)?.as_str() {
+        process::KEEPER_COMMAND => Some(process::keeper_main(&args[2..])),
+        process::COMMAND => {
+            logging::init();
+            Some(process::main(&args[2..]))
+        }
+        _ => None,
+    }
+}

@@ -8,6 +8,7 @@ use raftsman_api::fencing::{VolumeFencingReport, WitnessSet, witness_sets, witne
 use raftsman_api::load_balancer::{ANNOUNCER_ANNOTATION, HOST_PORTS_ANNOTATION};
 use raftsman_api::nat::private_network;
 use raftsman_api::orphans::Orphans;
+use raftsman_api::replicated::NodeStorage;
 use raftsman_config::CERTIFICATE_EXPIRY_ANNOTATION;
 use raftsman_state::Object;
 use serde::Deserialize;
@@ -48,6 +49,7 @@ pub struct NodeSummary {
     /// The namespaces of its orphaned pods.
     pub orphan_namespaces: BTreeSet<String>,
     pub has_fenced_volumes: bool,
+    pub replicated_storage: Option<NodeStorage>,
     pub certificate_expiry: Option<Timestamp>,
     pub witness_sets: Vec<WitnessSet>,
     pub witnesses_in_use: Option<u64>,
@@ -138,6 +140,7 @@ impl NodeSummary {
             host_ports,
             orphan_namespaces: Orphans::from_node(&node).pods.into_iter().map(|pod| pod.namespace).collect(),
             has_fenced_volumes: !VolumeFencingReport::of(&node).fenced.is_empty(),
+            replicated_storage: NodeStorage::of(&node),
             certificate_expiry,
             witness_sets: witness_sets(&node),
             witnesses_in_use: witnesses_in_use(&node),

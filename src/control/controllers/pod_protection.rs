@@ -116,7 +116,7 @@ fn is_candidate(view: &View, pod: &Object) -> bool {
     has_claim || owner.is_some_and(|owner| owner.key.resource == *STATEFUL_SETS)
 }
 
-fn users_of_volume(view: &View, volume: &Object) -> Vec<WorkKey> {
+pub(crate) fn users_of_volume(view: &View, volume: &Object) -> Vec<WorkKey> {
     let claim = objects::decode::<PersistentVolume>(volume).and_then(|volume| {
         let claim = volume.spec.as_ref()?.claim_ref.as_ref()?;
         Some(format!("{}/{}", claim.namespace.as_ref()?, claim.name.as_ref()?))

@@ -39,12 +39,13 @@ use crate::taint_eviction::TaintEviction;
 use crate::token_secrets::{SignToken, TokenSecretController};
 use crate::volumes::{
     AttachDetachController, AttributesClassProtection, EphemeralVolumeController, OrphanedPodController,
-    PersistentVolumeController,
+    PersistentVolumeController, ReplicatedVolumeController,
 };
 use crate::{AdapterMetrics, Heartbeats, UsageSource};
 use ipnet::IpNet;
 use raftsman_config::{FencingMode, LoadBalancerConfig};
 use raftsman_reconciler::Controller;
+use raftsman_reconciler::objects::STORAGE_CLASSES;
 use raftsman_reconciler::placement::PlacementCheck;
 use raftsman_state::Key;
 use serde_json::Value;
@@ -94,6 +95,8 @@ pub fn ca_publishers(ca: &str, sign: SignToken) -> Vec<Arc<dyn Controller>> {
 /// All other controllers of a new leadership.
 pub fn all(settings: Settings) -> Vec<Arc<dyn Controller>> {
     let (endpoints, slices) = endpoints::controllers();
+    let creates_class = settings.bootstrap_objects.iter().any(|(key, _)| key.resource == *STORAGE_CLASSES);
+
     vec![
         Arc::new(BootstrapObjects { objects: settings.bootstrap_objects }),
         Arc::new(FlowControl::default()),
@@ -131,6 +134,14 @@ pub fn all(settings: Settings) -> Vec<Arc<dyn Controller>> {
         Arc::new(AttachDetachController {
             heartbeats: settings.heartbeats.clone(),
             fencing_deadline: settings.fencing_deadline,
+        }),
+        Arc::new(ReplicatedVolumeController {
+            machines: Machines {
+                heartbeats: settings.heartbeats.clone(),
+                configured_grace_period: settings.node_grace_period,
+            },
+            fencing_mode: settings.fencing_mode,
+            creates_class,
         }),
         Arc::new(AttributesClassProtection),
         Arc::new(EphemeralVolumeController),

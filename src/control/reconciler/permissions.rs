@@ -40,6 +40,7 @@ fn writable_resources(controller: &str) -> &'static [&'static str] {
         "pod-garbage-collector" => &["pods", "leases"],
 
         "persistentvolume-binder" => &["persistentvolumes", "persistentvolumeclaims"],
+        "replicated-volume-controller" => &["persistentvolumes", "persistentvolumeclaims", "storageclasses"],
         "attachdetach-controller" => &["volumeattachments"],
         "ephemeral-volume-controller" => &["persistentvolumeclaims"],
         "volumeattributesclass-protection-controller" => &["volumeattributesclasses"],

@@ -24,6 +24,7 @@ mod pod_info;
 mod preemption;
 mod queue;
 mod reasons;
+mod replicated;
 mod scheduler;
 mod term;
 #[cfg(test)]

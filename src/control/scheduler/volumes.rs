@@ -3,11 +3,12 @@
 //! Mirrors Kubernetes' `pkg/scheduler/framework/plugins/volumebinding/volume_binding.go`.
 
 use crate::NodeInfo;
+use crate::replicated::ReplicatedVolume;
 use crate::volume_supply::VolumeSupply;
 use k8s_openapi::api::core::v1::{NodeSelector, PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::StorageClass;
-use raftsman_api::node_affinity;
 use raftsman_api::volumes::{LOCAL_PATH, SELECTED_NODE, is_owned_by};
+use raftsman_api::{node_affinity, replicated};
 use raftsman_reconciler::{objects, volume_matching};
 use raftsman_state::Key;
 use raftsman_state::{Object, View};
@@ -19,6 +20,8 @@ pub struct VolumeRequirements {
     pub bound: Vec<Arc<PersistentVolume>>,
     /// Volume sources for each `WaitForFirstConsumer` PVC. Omitted for local-path volumes that any node can provision.
     pub supplies: Vec<VolumeSupply>,
+    /// Bound or not.
+    pub replicated: Vec<ReplicatedVolume>,
     /// `ReadWriteOncePod` PVCs.
     pub exclusive: Vec<Arc<str>>,
     /// PVCs that need the selected-node annotation before the pod can be bound.
@@ -113,6 +116,7 @@ impl VolumeRequirements {
             if phase != "Bound" {
                 self.mark_waiting(selected_node);
             }
+            self.replicated.extend(ReplicatedVolume::of(&typed));
             self.bound.push(typed);
             return Ok(());
         }
@@ -136,6 +140,11 @@ impl VolumeRequirements {
         // Several volumes of a pod may name one claim.
         if self.unselected.iter().any(|other| other.key == object.key) {
             return Ok(());
+        }
+
+        if typed.provisioner == replicated::DRIVER {
+            let requested = replicated::storage_bytes(spec.resources.as_ref().and_then(|all| all.requests.as_ref()));
+            self.replicated.push(ReplicatedVolume::unprovisioned(replicated::size_for(requested.unwrap_or(0))));
         }
 
         if typed.provisioner != LOCAL_PATH || typed.allowed_topologies.is_some() {

@@ -2,6 +2,7 @@
 
 use crate::reports::{ReportError, Reports, target, to_response};
 use k8s_openapi::api::core::v1::PersistentVolume;
+use raftsman_api::replicated::{CopyReport, REPORTS_ANNOTATION, Record};
 use raftsman_api::volumes::{DELETE_ORDER, DIRECTORY_CREATED, DeleteOrder, LOCAL_PATH, SCRUBBED_BY, directory_node};
 use raftsman_apimachinery::value::{At, remove, set};
 use raftsman_apiserver::write::{Target, WriteOptions};
@@ -70,6 +71,10 @@ impl Reports {
         let stored = stored.filter(|stored| *stored.meta.uid == *report.uid).ok_or(ReportError::Gone)?;
         let json: Value = serde_json::from_slice(&stored.json())
             .map_err(|source| ReportError::InvalidVolume { name: report.name.clone(), source })?;
+        if !report.copy.is_empty() {
+            return self.record_copy(report, &volume).await;
+        }
+
         if report.scrubbed || !report.error.is_empty() {
             return match json.text("spec.csi.driver") {
                 LOCAL_PATH => self.record_directory_deletion(report, &volume).await,
@@ -93,6 +98,16 @@ impl Reports {
         });
         changed.await?;
         Ok(())
+    }
+
+    async fn record_copy(&self, report: &VolumeReport, target: &Target) -> Result<(), ReportError> {
+        let copy: CopyReport = serde_json::from_str(&report.copy)
+            .map_err(|source| ReportError::InvalidVolume { name: report.name.clone(), source })?;
+
+        let recorded = self.api.modify(&self.caller, target, |volume| {
+            with_copy_report(volume, &self.node, &copy).filter(|_| volume.text("metadata.uid") == report.uid)
+        });
+        recorded.await.map(drop).map_err(ReportError::from)
     }
 
     async fn record_directory_creation(&self, report: &VolumeReport, target: &Target) -> Result<(), ReportError> {
@@ -134,6 +149,21 @@ impl Reports {
         });
         failed.await.map(drop).map_err(ReportError::from)
     }
+}
+
+/// The replicated volume with a node's report; `None` if the volume is not placed on that node or nothing changes.
+fn with_copy_report(volume: &Value, node: &str, report: &CopyReport) -> Option<Value> {
+    let typed: PersistentVolume = decoded(volume.to_string().as_bytes()).ok()?;
+    let mut reports = CopyReport::all(&typed);
+    if !Record::of(&typed).nodes.contains_key(node)
+        || reports.insert(node.to_owned(), report.clone()).as_ref() == Some(report)
+    {
+        return None;
+    }
+
+    let mut new = volume.clone();
+    new["metadata"]["annotations"][REPORTS_ANNOTATION] = json!(reports).to_string().into();
+    Some(new)
 }
 
 /// The volume with [`DIRECTORY_CREATED`]; `None` if its directory is on another node or nothing changes.
@@ -240,6 +270,20 @@ mod tests {
         let waiting = with_delete_outcome(&volume, "n1", &failed).unwrap_or_default();
         assert_eq!((waiting.text("status.phase"), waiting.text("status.message")), ("Released", "in use"));
         assert_eq!(with_delete_outcome(&waiting, "n1", &failed), None, "a repeated failure must not wake the node");
+    }
+
+    #[test]
+    fn only_a_node_of_the_record_reports_a_copy() {
+        let record = Record { nodes: [("n1".to_owned(), Default::default())].into(), ..Record::default() };
+        let volume = json!({ "metadata": { "annotations": { raftsman_api::replicated::RECORD_ANNOTATION: record.annotation() } } });
+
+        let reported = with_copy_report(&volume, "n1", &CopyReport::default()).unwrap();
+        assert_eq!(
+            with_copy_report(&reported, "n1", &CopyReport::default()),
+            None,
+            "a repetition must not wake the node"
+        );
+        assert_eq!(with_copy_report(&volume, "n2", &CopyReport::default()), None);
     }
 
     #[test]

@@ -115,6 +115,11 @@ pub fn recycle_epoch(volume: &PersistentVolume) -> Option<u64> {
     epoch.or(annotations.contains_key(SCRUBBED_BY).then_some(0))
 }
 
+/// Whether raftsman itself serves the volumes of this driver, which therefore has no plugin and no VolumeAttachments.
+pub fn is_built_in(driver: &str) -> bool {
+    driver == LOCAL_PATH || driver == crate::replicated::DRIVER
+}
+
 /// The name of a local-path volume's directory; `None` for other volumes.
 pub fn directory_name(volume: &PersistentVolume) -> Option<&str> {
     let source = volume.spec.as_ref()?.csi.as_ref()?;

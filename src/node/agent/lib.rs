@@ -29,6 +29,7 @@ mod plan;
 mod plugins;
 mod pod_worker;
 mod probe;
+mod replicated_volumes;
 mod reservations;
 mod resolv_conf;
 mod service;

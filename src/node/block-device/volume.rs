@@ -44,6 +44,11 @@ impl Volume {
         self.directory.join("mount")
     }
 
+    /// Whether [`Self::create`] has mounted the FUSE file, and nothing has unmounted it since. Never waits for the engine.
+    pub fn exists(&self) -> bool {
+        sys::is_mount_point(&self.device())
+    }
+
     /// The FUSE file.
     fn device(&self) -> PathBuf {
         self.directory.join("device")

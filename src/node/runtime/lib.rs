@@ -25,7 +25,9 @@ mod watch;
 pub use confined::{CONFINED_GID, EXIT_NOT_FOUND, WORK_DIR, confined_command};
 pub use images::{ImageStore, ImageStoreConfig, SELF_IMAGE, tar_reader};
 pub use jail::{Bind, jailed_command};
-pub use pods::{FrozenPod, LocalPods, PodsConfig, discard_spilled_records, has_app_armor, held_socket, purge};
+pub use pods::{
+    FrozenPod, LocalPods, PodsConfig, VolumeLease, discard_spilled_records, has_app_armor, held_socket, purge,
+};
 pub use preflight::{check_kernel, has_user_namespaces, preflight};
 pub use remote::{NFS_CLIENT_VARIABLE, RemoteMount, mount_remote};
 pub use subpath::{mount_subpath, read_subpath};
@@ -48,6 +50,15 @@ pub fn share_mounts(directory: &std::path::Path) -> std::io::Result<()> {
 /// The cgroup does not exist, or permission is denied.
 pub fn enter_cgroup(group: &str) -> std::io::Result<()> {
     cgroup::Hierarchies::detect()?.enter(group, std::process::id() as i32)
+}
+
+/// Like [`enter_cgroup`], but creates the cgroup if necessary.
+///
+/// # Errors
+/// Permission is denied.
+pub fn enter_new_cgroup(group: &str) -> std::io::Result<()> {
+    cgroup::Hierarchies::detect()?.create_leaf(group)?;
+    enter_cgroup(group)
 }
 
 /// Lowers the calling thread's nice value, if permitted. For threads that a fencing lease depends on and that never run

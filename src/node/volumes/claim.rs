@@ -6,12 +6,14 @@ use crate::host_path::HostPath;
 use crate::local::Local;
 use crate::local_path::LocalPath;
 use crate::nfs::Nfs;
-use crate::{InvalidVolume, MissingObject, NotReady, Volume, VolumeError, csi, used_volume_names};
+use crate::replicated::Replicated;
+use crate::{InvalidVolume, MissingObject, NotReady, Volume, VolumeError, VolumeHost, csi, used_volume_names};
 use k8s_openapi::api::core::v1::{
     Container, PersistentVolume, PersistentVolumeClaim, Pod, PodStatus, Volume as ApiVolume,
 };
+use raftsman_api::replicated;
 use raftsman_api::volumes::{
-    LOCAL_PATH, directory_name, is_bound_to, is_owned_by, is_reachable_from, was_directory_created,
+    LOCAL_PATH, directory_name, is_bound_to, is_built_in, is_owned_by, is_reachable_from, was_directory_created,
 };
 use raftsman_node_objects::cache::{ObjectCache, claim_name};
 use raftsman_node_objects::pod::is_terminal;
@@ -176,6 +178,9 @@ pub(crate) fn resolve(declared: &ApiVolume, pod: &Pod, cache: &ObjectCache) -> R
                 was_created: was_directory_created(&volume),
             }));
         }
+        if source.driver == replicated::DRIVER && !block {
+            return Ok(Box::new(Replicated::new(volume)?));
+        }
         return Ok(Box::new(CsiVolume::persistent(&volume, &claim, read_only, cache)?));
     }
 
@@ -203,9 +208,29 @@ pub fn volume_groups(pod: &Pod, cache: &ObjectCache) -> BTreeSet<u32> {
 /// Describes what another component must finish before the pod's volumes can be set up. This is not an error.
 pub fn waiting_for(pod: &Pod, cache: &ObjectCache) -> Option<String> {
     bound_volumes(pod, cache).find_map(|(_, (_, volume))| {
-        let is_local_path = volume.spec.as_ref()?.csi.as_ref()?.driver == LOCAL_PATH;
-        if is_local_path { None } else { csi::pending_attachment(&volume, cache) }
+        let driver = &volume.spec.as_ref()?.csi.as_ref()?.driver;
+        if is_built_in(driver) { None } else { csi::pending_attachment(&volume, cache) }
     })
+}
+
+/// Whether a volume of the pod is a replicated one. It is mounted even if no container uses it, because the masters count on
+/// its lease.
+pub(crate) fn is_replicated(declared: &ApiVolume, pod: &Pod, cache: &ObjectCache) -> bool {
+    bound_volume(declared, pod, cache).is_some_and(|volume| replicated::group_name(&volume).is_some())
+}
+
+impl VolumeHost {
+    /// Like [`waiting_for`], for the orders to attach the pod's replicated volumes.
+    pub fn awaited_attachment(&self, pod: &Pod, cache: &ObjectCache) -> Option<String> {
+        let manager = self.replicated.as_ref()?;
+        let uid = pod.metadata.uid.as_deref()?;
+
+        let declared = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+        let mut volumes = declared.filter_map(|declared| bound_volume(declared, pod, cache));
+        let name = volumes.find(|volume| manager.awaits_order(volume, uid))?.metadata.name.clone()?;
+
+        Some(format!("waiting for replicated volume {name} to be attached to this node"))
+    }
 }
 
 /// Whether the pod has volumes provided by CSI drivers.
@@ -235,7 +260,7 @@ pub fn token_requests(pod: &Pod, cache: &ObjectCache) -> Vec<TokenRequest> {
 /// Returns the pod's CSI volumes, both persistent and inline.
 pub(crate) fn csi_volumes(pod: &Pod, cache: &ObjectCache) -> Vec<CsiVolume> {
     let claimed = bound_volumes(pod, cache).filter_map(|(declared, (claim, volume))| {
-        volume.spec.as_ref()?.csi.as_ref().filter(|csi| csi.driver != LOCAL_PATH)?;
+        volume.spec.as_ref()?.csi.as_ref().filter(|csi| !is_built_in(&csi.driver))?;
         let read_only = declared.persistent_volume_claim.as_ref().and_then(|source| source.read_only) == Some(true);
         CsiVolume::persistent(&volume, &claim, read_only, cache).ok()
     });

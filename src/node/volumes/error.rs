@@ -36,6 +36,8 @@ pub enum VolumeError {
     #[error(transparent)]
     Directory(#[from] DirectoryError),
     #[error(transparent)]
+    Replicated(#[from] raftsman_node_replicated::MountError),
+    #[error(transparent)]
     Git(#[from] GitError),
     #[error(transparent)]
     Nfs(#[from] NfsError),
@@ -118,6 +120,8 @@ pub enum InvalidVolume {
     VolumeMode { volume: String, mode: &'static str, field: &'static str },
     #[error("volume {volume:?} is not a block device: use volumeMounts")]
     NotBlockDevice { volume: String },
+    #[error("mountOptions {options:?} are not supported; use only those of a bind mount, such as noatime")]
+    MountOptions { options: String },
     #[error("volumeHandle {handle:?} is not a plain name")]
     Handle { handle: String },
     #[error(

@@ -6,7 +6,7 @@
 use crate::claim;
 use k8s_openapi::api::core::v1::{Pod, Volume};
 use nix::mount::{MsFlags, mount};
-use raftsman_api::volumes::LOCAL_PATH;
+use raftsman_api::volumes::is_built_in;
 use raftsman_node_host::KubeletDir;
 use raftsman_node_objects::cache::ObjectCache;
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,7 +58,7 @@ fn location(volume: &Volume, pod: &Pod, cache: &ObjectCache) -> Option<(&'static
     let bound = claim::bound_volume(volume, pod, cache)?;
     let name = bound.metadata.name.clone()?;
     let spec = bound.spec.as_ref()?;
-    if spec.csi.as_ref().is_some_and(|source| source.driver == LOCAL_PATH) {
+    if spec.csi.as_ref().is_some_and(|source| is_built_in(&source.driver)) {
         Some(("csi", format!("{name}/mount"), true))
     } else if spec.local.is_some() && spec.volume_mode.as_deref() != Some("Block") {
         Some(("local-volume", name, true))

@@ -38,6 +38,7 @@ mod populated;
 mod predecessor;
 mod projected;
 mod recycle;
+mod replicated;
 mod secret;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
@@ -87,6 +88,8 @@ pub struct VolumeHost {
     pub allows_faults: bool,
     /// The registered CSI drivers.
     pub drivers: Arc<CsiDrivers>,
+    /// `None` if the node serves no replicated volumes, as in tests.
+    pub replicated: Option<Arc<raftsman_node_replicated::Manager>>,
     /// Serializes the acquisition of ReadWriteOncePod volumes.
     exclusive: Mutex<()>,
 }
@@ -101,8 +104,14 @@ impl VolumeHost {
             kubelet,
             log_dir: None,
             allows_faults: false,
+            replicated: None,
             exclusive: Mutex::default(),
         }
+    }
+
+    /// Call it after a sync, when a PersistentVolume or a claim has changed, and when a pod's directory was removed.
+    pub fn wake_replicated(&self) {
+        self.replicated.iter().for_each(|manager| manager.wake());
     }
 }
 

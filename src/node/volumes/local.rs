@@ -30,34 +30,34 @@ pub(crate) struct Local {
     pub options: Vec<String>,
 }
 
-impl Local {
-    /// The flags of the bind mount, and the options that it cannot have because they belong to the file system.
-    fn parse_options(&self) -> (MsFlags, Vec<&str>) {
-        let mut flags = MsFlags::empty();
-        let mut ignored = Vec::new();
+/// The flags of the bind mount, and the options that it cannot have because they belong to the file system.
+pub(crate) fn parse_options(options: &[String]) -> (MsFlags, Vec<&str>) {
+    let mut flags = MsFlags::empty();
+    let mut ignored = Vec::new();
 
-        for option in self.options.iter().flat_map(|entry| entry.split(',')).map(str::trim) {
-            match option {
-                "ro" | "rw" => flags.set(MsFlags::MS_RDONLY, option == "ro"),
-                "nosuid" | "suid" => flags.set(MsFlags::MS_NOSUID, option == "nosuid"),
-                "nodev" | "dev" => flags.set(MsFlags::MS_NODEV, option == "nodev"),
-                "noexec" | "exec" => flags.set(MsFlags::MS_NOEXEC, option == "noexec"),
-                "nosymfollow" => flags.insert(NO_SYMLINKS),
-                "nodiratime" => flags.insert(MsFlags::MS_NODIRATIME),
-                "noatime" => flags = flags.difference(ATIME_MODES) | MsFlags::MS_NOATIME,
-                "relatime" => flags = flags.difference(ATIME_MODES) | MsFlags::MS_RELATIME,
-                "strictatime" => flags = flags.difference(ATIME_MODES) | MsFlags::MS_STRICTATIME,
-                "" | "defaults" => {}
-                other => ignored.push(other),
-            }
+    for option in options.iter().flat_map(|entry| entry.split(',')).map(str::trim) {
+        match option {
+            "ro" | "rw" => flags.set(MsFlags::MS_RDONLY, option == "ro"),
+            "nosuid" | "suid" => flags.set(MsFlags::MS_NOSUID, option == "nosuid"),
+            "nodev" | "dev" => flags.set(MsFlags::MS_NODEV, option == "nodev"),
+            "noexec" | "exec" => flags.set(MsFlags::MS_NOEXEC, option == "noexec"),
+            "nosymfollow" => flags.insert(NO_SYMLINKS),
+            "nodiratime" => flags.insert(MsFlags::MS_NODIRATIME),
+            "noatime" => flags = flags.difference(ATIME_MODES) | MsFlags::MS_NOATIME,
+            "relatime" => flags = flags.difference(ATIME_MODES) | MsFlags::MS_RELATIME,
+            "strictatime" => flags = flags.difference(ATIME_MODES) | MsFlags::MS_STRICTATIME,
+            "" | "defaults" => {}
+            other => ignored.push(other),
         }
-
-        (flags, ignored)
     }
 
+    (flags, ignored)
+}
+
+impl Local {
     /// Mounts the file system of the block device at `path`.
     fn mount_device(&self, context: &VolumeContext) -> Result<PathBuf, VolumeError> {
-        let (flags, mut options) = self.parse_options();
+        let (flags, mut options) = parse_options(&self.options);
         options.retain(|option| !USERSPACE_OPTIONS.contains(option));
         let disk = Disk {
             device: Path::new(&self.path),
@@ -85,7 +85,7 @@ fn restrictions(path: &Path) -> io::Result<MsFlags> {
 /// Bind-mounts `source` at `target` with `flags`, unless it is mounted already.
 ///
 /// A remount does not propagate to other mount namespaces, so the flags are set on a staging mount, and `target` inherits them.
-fn bind(source: &Path, target: &Path, flags: MsFlags) -> io::Result<()> {
+pub(crate) fn bind(source: &Path, target: &Path, flags: MsFlags) -> io::Result<()> {
     if raftsman_sys::is_mount_point(target) {
         return Ok(());
     }
@@ -118,7 +118,7 @@ impl Volume for Local {
         let host_path = HostPath(HostPathVolumeSource { path: self.path.clone(), type_: Some(kind.to_owned()) });
         let source = host_path.set_up(context, content)?;
 
-        let (flags, ignored) = self.parse_options();
+        let (flags, ignored) = parse_options(&self.options);
         if !ignored.is_empty() {
             tracing::warn!(
                 path = self.path,
@@ -139,6 +139,6 @@ impl Volume for Local {
     }
 
     fn is_shared(&self, _context: &VolumeContext) -> bool {
-        !self.block && !self.parse_options().0.contains(MsFlags::MS_RDONLY)
+        !self.block && !parse_options(&self.options).0.contains(MsFlags::MS_RDONLY)
     }
 }

@@ -95,7 +95,9 @@ fn prepare(
     };
 
     let mut paths = BTreeMap::new();
-    for declared in declared.iter().filter(|declared| used.contains(&declared.name)) {
+    let is_needed =
+        |declared: &&ApiVolume| used.contains(&declared.name) || claim::is_replicated(declared, pod, &cache.read());
+    for declared in declared.iter().filter(is_needed) {
         let with_name =
             |error: VolumeError| VolumeError::SetUp { volume: declared.name.clone(), source: Box::new(error) };
 

@@ -86,5 +86,6 @@ pub use options::Options;
 pub use protocol::{Access, Lane, Progress, Transport};
 pub use raftsman_raft::files::{RealTree, Tree};
 pub use replica::{CopyStatus, Health, RecoveryPlan, Replica, ScrubReport, Snapshot, Status};
+pub use replica::{MemberSummary, Summary};
 pub use stream::{ByteStream, Connector, StreamTransport, serve};
 pub use types::{CopyId, Lineage, MemberId, Node};

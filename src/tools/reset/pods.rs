@@ -1,4 +1,4 @@
-//! The cgroups of a node's pods, their supervisors and the DNS resolver.
+//! The cgroups of a node's pods, their supervisors, the DNS resolver and the volume process.
 
 use crate::host::Host;
 use raftsman_cli::machine::Cgroups;
@@ -28,7 +28,12 @@ impl PodCgroups {
         let owns_parent = path.split('/').next() == Some("raftsman");
         let names = parent.children().into_iter().filter(|name| is_own(name, &uids, owns_parent));
         let groups = names.map(|name| Cgroups::at(format!("{path}/{name}").trim_start_matches('/')));
-        Ok(Self { groups: groups.collect::<Result<_, _>>()?, owns_parent })
+
+        // Killing these fails the I/O of replicated volumes, so no pod and no unmount can wait for a quorum.
+        let volumes = Cgroups::at(host.config.volumes_cgroup().trim_start_matches('/'))?;
+        let volumes = host.node_dir().join(raftsman_api::replicated::PROCESS_DIR).exists().then_some(Ok(volumes));
+
+        Ok(Self { groups: volumes.into_iter().chain(groups).collect::<Result<_, _>>()?, owns_parent })
     }
 
     pub fn count(&self) -> usize {
@@ -45,7 +50,7 @@ impl PodCgroups {
         let mut errors: Vec<_> = self.groups.iter().filter_map(|group| group.kill().err()).collect();
         errors.extend(self.groups.iter().flat_map(Cgroups::remove));
 
-        if let Some(group) = self.groups.first().filter(|_| self.owns_parent) {
+        if let Some(group) = self.groups.last().filter(|_| self.owns_parent) {
             group.remove_empty_parents();
         }
 

@@ -10,14 +10,16 @@ mod events;
 #[cfg(test)]
 mod tests;
 
-use crate::Heartbeats;
 use crate::fencing::{
     self, CONFIRMATION_RECHECK_INTERVAL, CONFIRMATION_TIMEOUT, PodStorage, ReleaseDecision, is_unseen_since_restore,
 };
+use crate::pod_protection::users_of_volume;
+use crate::volumes::has_left_volumes;
+use crate::{Heartbeats, NodeSummary};
 use k8s_openapi::api::core::v1::{Node, Pod};
-use raftsman_api::fencing::{WaitReason, has_identity, unrevocable_volume};
+use raftsman_api::fencing::{LeaseSource, StorageLookup as _, WaitReason, has_identity, unrevocable_volume};
 use raftsman_config::FencingMode;
-use raftsman_reconciler::objects::{self, NODES, POD_NODE, PODS};
+use raftsman_reconciler::objects::{self, NODES, POD_NODE, PODS, VOLUMES};
 use raftsman_reconciler::plan::BURST;
 use raftsman_reconciler::{Action, Controller, Now, Plan, WorkKey, pods};
 use raftsman_state::Key;
@@ -31,6 +33,8 @@ use std::time::Duration;
 const QUARANTINE_PERIOD: Duration = Duration::from_secs(40);
 /// How often a terminating pod is rechecked while its claims do not yet show whether it can move.
 const UNBOUND_CLAIM_RECHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// How often a terminating pod with replicated volumes is rechecked, in case its node goes silent.
+const VOLUME_LEASE_RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 const TERMINATED_CHECK_INTERVAL: Duration = Duration::from_secs(20);
 
 #[cfg(test)]
@@ -65,7 +69,7 @@ impl Controller for PodGc {
     }
 
     fn watches(&self, resource: &Resource) -> bool {
-        [&*NODES, &*PODS].contains(&resource)
+        [&*NODES, &*PODS, &*VOLUMES].contains(&resource)
     }
 
     fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
@@ -77,6 +81,12 @@ impl Controller for PodGc {
         if key.resource == *NODES && has_out_of_service_taint(&change.object) {
             let pods = view.by_index(POD_NODE, key.name()).filter(|pod| pod.meta.deleting);
             return pods.map(|pod| pod.key.clone()).collect();
+        }
+
+        if key.resource == *VOLUMES {
+            let mut users = users_of_volume(view, &change.object);
+            users.retain(|pod| view.get(pod).is_some_and(|pod| pod.meta.deleting));
+            return users;
         }
 
         let is_existing_pod = key.resource == *PODS && !change.deleted;
@@ -192,8 +202,31 @@ impl PodGc {
             && last_seen.is_none()
             && node_name.is_some_and(|name| is_unseen_since_restore(view, name));
 
-        let storage_wait = fencing::storage_wait(pod, view);
         let storage = PodStorage { pod, view };
+        let source = LeaseSource::of(pod, |claim| storage.bound_volume(claim));
+
+        // Deleting the Node or tainting it asserts that the pod has stopped. Its volumes are revoked all the same.
+        if let Some(node) = registered.filter(|node| source != LeaseSource::Node && !fencing::is_out_of_service(node)) {
+            let has_left = has_left_volumes(pod, view);
+            if source == LeaseSource::Volumes || !has_left {
+                let stored = view.get(&Key::new(&NODES, "", node_name.unwrap_or_default()));
+                let is_silent = stored.is_some_and(|node| NodeSummary::of(node).is_silent);
+
+                if has_left && is_silent && fencing::release_wait(pod, node, self.fencing_mode, view).is_none() {
+                    plan.chain(force_delete(
+                        object,
+                        pod,
+                        &Release { is_node_lost: false, is_fenced: true, last_seen },
+                        now,
+                    ));
+                } else {
+                    plan.requeue(VOLUME_LEASE_RECHECK_INTERVAL);
+                }
+                return plan;
+            }
+        }
+
+        let storage_wait = fencing::storage_wait(pod, view);
         let unrevocable = unrevocable_volume(pod, self.fencing_mode, &storage).filter(|_| has_identity(pod));
         let is_movable = is_node_gone || (storage_wait.is_none() && unrevocable.is_none());
 

@@ -12,7 +12,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::{CSIDriver, VolumeAttachment};
 use raftsman_api::fencing::VolumeFencingReport;
-use raftsman_api::volumes::{LOCAL_PATH, POD_CLAIM_INDEX, VOLUME_ATTACHMENT_INDEX, VOLUME_NODE_INDEX};
+use raftsman_api::volumes::{POD_CLAIM_INDEX, VOLUME_ATTACHMENT_INDEX, VOLUME_NODE_INDEX, is_built_in};
 use raftsman_reconciler::objects::{self, ATTACHMENTS, CLAIMS, CSI_DRIVERS, NODES, POD_NODE, PODS, VOLUMES};
 use raftsman_reconciler::volume_matching as select;
 use raftsman_reconciler::{Action, Controller, Now, Plan, TypeMeta, WorkKey, pods};
@@ -100,7 +100,7 @@ impl<'a> AttachableVolume<'a> {
 }
 
 fn requires_attach(view: &View, driver: &str) -> bool {
-    driver != LOCAL_PATH
+    !is_built_in(driver)
         && objects::get::<CSIDriver>(view, &Key::new(&CSI_DRIVERS, "", driver))
             .is_none_or(|(_, driver)| driver.spec.attach_required != Some(false))
 }

@@ -3,10 +3,12 @@
 //! Mirrors Kubernetes' `pkg/controller/volume/persistentvolume/pv_controller.go` and
 //! `pkg/controller/volume/pvcprotection/pvc_protection_controller.go`.
 
-use super::provision::{self, ProvisionError};
+use super::provision;
+use super::replicated;
 use super::{PROVISIONING_FAILED, class, default_class, full_name, uses_claim, volume_of, waits_for_consumer};
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimStatus, Pod};
 use k8s_openapi::api::storage::v1::StorageClass;
+use raftsman_api::replicated::DRIVER as REPLICATED;
 use raftsman_api::tenant;
 use raftsman_api::volumes::{
     BETA_CLASS_ANNOTATION, BETA_PROVISIONER, BIND_COMPLETED, BOUND_BY_CONTROLLER, CLAIM_PROTECTION, LOCAL_PATH,
@@ -18,9 +20,12 @@ use raftsman_reconciler::{Action, Now, Plan, TypeMeta, patch, pods};
 use raftsman_state::Key;
 use raftsman_state::{Object, View};
 use serde_json::{Value, json};
+use std::time::Duration;
 
 /// The provisioner of classes whose volumes are created manually.
 const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
+/// How often a claim that too few nodes can serve is reconsidered.
+const PLACEMENT_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 fn normal_event(claim: &Object, reason: &'static str, message: String) -> Action {
     objects::normal_event(claim, TypeMeta::PERSISTENT_VOLUME_CLAIM, reason, message)
@@ -48,7 +53,7 @@ pub(super) fn plan(plan: &mut Plan, view: &View, object: &Object, claim: &Persis
             Some((volume_object, volume)) => sync_bound(plan, view, object, claim, &volume_object, &volume),
             None => mark_lost(plan, object, claim),
         },
-        None => sync_unbound(plan, view, object, claim),
+        None => sync_unbound(plan, view, object, claim, now),
     }
 }
 
@@ -151,7 +156,7 @@ fn mark_lost(plan: &mut Plan, object: &Object, claim: &PersistentVolumeClaim) {
     plan.push(warning_event(object, "ClaimLost", message));
 }
 
-fn sync_unbound(plan: &mut Plan, view: &View, object: &Object, claim: &PersistentVolumeClaim) {
+fn sync_unbound(plan: &mut Plan, view: &View, object: &Object, claim: &PersistentVolumeClaim, now: &Now) {
     let spec = claim.spec.clone().unwrap_or_default();
     let Some(name) = spec.storage_class_name.as_deref() else {
         // The API server allows no other class than the one in the annotation.
@@ -161,9 +166,9 @@ fn sync_unbound(plan: &mut Plan, view: &View, object: &Object, claim: &Persisten
         if let Some(name) = annotated.or_else(default) {
             return plan.push(Action::patch(object, json!({ "spec": { "storageClassName": name } })));
         }
-        return find_or_provision(plan, view, object, claim, "", None);
+        return find_or_provision(plan, view, object, claim, "", None, now);
     };
-    find_or_provision(plan, view, object, claim, name, class(view, name).as_ref());
+    find_or_provision(plan, view, object, claim, name, class(view, name).as_ref(), now);
 }
 
 /// Binds a claim to a matching volume, or else has its class provision one.
@@ -174,8 +179,13 @@ fn find_or_provision(
     claim: &PersistentVolumeClaim,
     class_name: &str,
     class: Option<&super::Class>,
+    now: &Now,
 ) {
     let prebound = select::prebound(view, object, claim);
+    if prebound.as_deref().is_some_and(replicated::provision::is_unfinished) {
+        return;
+    }
+
     let is_local_path = class.is_some_and(|(_, class)| class.provisioner == LOCAL_PATH);
     if let Some(error) = provision::unsupported_source(claim).filter(|_| is_local_path && prebound.is_none()) {
         return plan.push(provision_error_event(object, class_name, &error));
@@ -183,6 +193,18 @@ fn find_or_provision(
 
     let node = selected_node(claim);
     let delays_binding = class.is_some_and(|(_, class)| waits_for_consumer(class));
+
+    // Planned before a pod has a node, because the scheduler finds none for a claim that is too large.
+    let replicated_class = class.filter(|(_, class)| class.provisioner == REPLICATED && prebound.is_none());
+    let replicated =
+        replicated_class.map(|(_, class)| replicated::provision::create(view, (object, claim), class, node, now));
+    if let Some(Err(error)) = &replicated
+        && select::available(view, class_name, claim, node).is_none()
+    {
+        plan.requeue(PLACEMENT_RETRY_DELAY);
+        return plan.push(provision_error_event(object, class_name, error));
+    }
+
     if prebound.is_none() && delays_binding && node.is_none() {
         let message = "waiting for first consumer to be created before binding".to_owned();
         return plan.push(normal_event(object, "WaitForFirstConsumer", message));
@@ -208,6 +230,7 @@ fn find_or_provision(
 
     plan.chain(match class.provisioner.as_str() {
         LOCAL_PATH => local_path_actions(view, object, claim, class_name, class),
+        REPLICATED => replicated.into_iter().flatten().collect(),
         NO_PROVISIONER => {
             let message = "no volume plugin matched: storageclass has no provisioner, and no volume fits".to_owned();
             vec![normal_event(object, "FailedBinding", message)]
@@ -283,7 +306,7 @@ fn external_provisioner_actions(object: &Object, claim: &PersistentVolumeClaim, 
     chain
 }
 
-fn provision_error_event(claim: &Object, class_name: &str, error: &ProvisionError) -> Action {
+fn provision_error_event(claim: &Object, class_name: &str, error: &dyn std::error::Error) -> Action {
     let message = format!("failed to provision volume with StorageClass {class_name:?}: {error}");
     warning_event(claim, PROVISIONING_FAILED, message)
 }

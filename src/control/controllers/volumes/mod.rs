@@ -1,5 +1,5 @@
-//! PersistentVolume controller: binds claims to volumes, provisions local directories and reclaims released volumes.
-//! The attach/detach controller is in a submodule.
+//! PersistentVolume controller: binds claims to volumes, provisions the built-in kinds and reclaims released volumes.
+//! The attach/detach controller and that of replicated volumes are in submodules.
 //!
 //! Binding takes two writes, the volume's first. A volume that references a claim belongs to it, so the next plan finds
 //! and finishes a partial binding.
@@ -14,6 +14,7 @@ mod ephemeral;
 mod fenced_detach;
 mod orphans;
 mod provision;
+mod replicated;
 #[cfg(test)]
 mod tests;
 mod volume;
@@ -22,6 +23,8 @@ pub use attach::AttachDetachController;
 pub use attributes_class::AttributesClassProtection;
 pub use ephemeral::EphemeralVolumeController;
 pub use orphans::OrphanedPodController;
+pub use replicated::ReplicatedVolumeController;
+pub(crate) use replicated::has_left_volumes;
 
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::StorageClass;

@@ -6,9 +6,11 @@
 use super::claim_of;
 use super::directory::{self, Reclaim};
 use super::provision::is_directory;
+use super::replicated;
 use crate::fencing::{OUT_OF_SERVICE, is_ready};
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, PersistentVolumeStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use raftsman_api::replicated::group_name;
 use raftsman_api::volumes::{
     DELETE_ORDER, PROVISIONED_BY, RECYCLE_EPOCH, RECYCLE_PREDATES_RESTORE, SCRUBBED_BY, VOLUME_PROTECTION,
     is_reachable_from, recycle_epoch,
@@ -102,9 +104,15 @@ fn unprotect(object: &Object, volume: &PersistentVolume) -> Option<Action> {
     protected.then(|| Action::patch(object, json!({ "metadata": { "finalizers": rest } })))
 }
 
-/// Plans a released local-path volume with policy Delete. The protection finalizer holds it until its node has reported.
+/// Plans a released local-path or replicated volume with policy Delete. The protection finalizer holds it until its nodes
+/// have reported.
 fn reclaim_directory(plan: &mut Plan, view: &View, object: &Object, volume: &PersistentVolume) {
-    let warning = match directory::reclaim(view, volume) {
+    let step = if is_directory(volume) {
+        directory::reclaim(view, volume)
+    } else {
+        replicated::reclaim::reclaim(view, volume)
+    };
+    let warning = match step {
         Reclaim::Order(order) => return plan.push(annotate(object, DELETE_ORDER, Some(order))),
         Reclaim::Wait => return,
         Reclaim::Finish => None,
@@ -197,7 +205,8 @@ pub(super) fn plan(plan: &mut Plan, view: &View, object: &Object, volume: &Persi
         binding => binding,
     };
 
-    let deletes_directory = binding == Binding::Released && policy == "Delete" && is_directory(volume);
+    let is_built_in = is_directory(volume) || group_name(volume).is_some();
+    let deletes_directory = binding == Binding::Released && policy == "Delete" && is_built_in;
     if !deletes_directory && let Some(action) = clean_up_metadata(object, volume, binding) {
         return plan.push(action);
     }

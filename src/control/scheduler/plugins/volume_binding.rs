@@ -4,14 +4,18 @@
 
 use super::{NodeEvaluator, Plugin, PreFilterResult, Rejection};
 use crate::events::ClusterEvent;
+use crate::replicated::can_serve;
 use crate::volume_supply::assign;
 use crate::volumes::is_accessible;
 use crate::{Index, NodeInfo, PodInfo, VolumeRequirements};
-use raftsman_state::Key;
+use raftsman_state::{Key, View};
 
 pub struct VolumeBinding;
 
-struct Volumes<'a>(&'a VolumeRequirements);
+struct Volumes<'a> {
+    required: &'a VolumeRequirements,
+    view: &'a View,
+}
 
 pub(super) fn uses_claim(pod: &PodInfo, claim: &Key) -> bool {
     pod.key.namespace() == claim.namespace() && pod.claims.iter().any(|existing| **existing == *claim.name())
@@ -34,7 +38,7 @@ impl Plugin for VolumeBinding {
         "VolumeBinding"
     }
 
-    fn pre_filter<'a>(&'a self, pod: &'a PodInfo, _index: &'a Index) -> PreFilterResult<'a> {
+    fn pre_filter<'a>(&'a self, pod: &'a PodInfo, index: &'a Index) -> PreFilterResult<'a> {
         let Some(volumes) = pod.placement.as_ref().map(|placement| &placement.volumes) else {
             return PreFilterResult::Skip;
         };
@@ -44,7 +48,7 @@ impl Plugin for VolumeBinding {
         if volumes.bound.is_empty() && volumes.supplies.is_empty() {
             return PreFilterResult::Skip;
         }
-        PreFilterResult::evaluate(Volumes(volumes))
+        PreFilterResult::evaluate(Volumes { required: volumes, view: &index.view })
     }
 
     fn should_requeue(&self, pod: &PodInfo, event: &ClusterEvent, _index: &Index) -> bool {
@@ -54,11 +58,15 @@ impl Plugin for VolumeBinding {
 
 impl NodeEvaluator<'_> for Volumes<'_> {
     fn filter(&self, node: &NodeInfo) -> Option<Rejection> {
-        if !self.0.bound.iter().all(|volume| is_accessible(volume, node)) {
+        if !self.required.bound.iter().all(|volume| is_accessible(volume, node)) {
             return Some(Rejection::unresolvable("node(s) didn't match PersistentVolume's node affinity"));
         }
 
-        for (supply, volume) in self.0.supplies.iter().zip(assign(&self.0.supplies, node)) {
+        if !can_serve(&self.required.replicated, &node.name, self.view) {
+            return Some(Rejection::unresolvable("node(s) could not hold a copy of a replicated volume"));
+        }
+
+        for (supply, volume) in self.required.supplies.iter().zip(assign(&self.required.supplies, node)) {
             if volume.is_some() {
                 continue;
             }

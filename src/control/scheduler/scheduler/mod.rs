@@ -177,6 +177,17 @@ impl Scheduler {
             return self.select_node(&state, &[node], extenders);
         }
 
+        let replicated = pod.placement.as_ref().map_or(&[][..], |placement| &placement.volumes.replicated);
+        for names in crate::replicated::preferred_nodes(replicated) {
+            let nodes = names.into_iter().filter_map(|name| index.nodes.find(name));
+            let feasible: Vec<&NodeInfo> = nodes
+                .filter(|node| state.fits(node) && extender_rejection(extenders.response, node).is_none())
+                .collect();
+            if !feasible.is_empty() {
+                return (self.select_node(&state, &feasible, extenders).0, Vec::new());
+            }
+        }
+
         let restriction = state.restriction();
         let start = start_index(pod, total);
         let nodes = || {

@@ -1,10 +1,13 @@
 //! Claims, volumes and their attachments.
 
 use super::{Finding, LONG_GRACE, SHORT_GRACE, condition, describe, explained_by, parse, reference, time_at};
+use jiff::Timestamp;
 use raftsman_api::problems::{Problem, Scope};
-use raftsman_api::volumes::PROVISIONER;
+use raftsman_api::replicated::{HealthState, RECORD_ANNOTATION, Record};
+use raftsman_api::volumes::{DELETE_ORDER, PROVISIONER};
 use raftsman_apimachinery::value::At as _;
 use raftsman_state::Object;
+use serde_json::Value;
 
 pub fn claim(object: &Object) -> Vec<Finding> {
     if object.meta.deleting {
@@ -45,7 +48,7 @@ pub fn claim(object: &Object) -> Vec<Finding> {
 pub fn volume(object: &Object) -> Vec<Finding> {
     let volume = parse(object);
     if volume.text("status.phase") != "Failed" {
-        return Vec::new();
+        return replication(object, &volume);
     }
 
     let subject = reference(object, "PersistentVolume");
@@ -54,6 +57,33 @@ pub fn volume(object: &Object) -> Vec<Finding> {
 
     let since = time_at(&volume, "status.lastPhaseTransitionTime");
     vec![Finding::new(problem.cause(volume.text("status.message")).since(since).next(next))]
+}
+
+/// The copies of a replicated volume that is not being deleted.
+fn replication(object: &Object, volume: &Value) -> Vec<Finding> {
+    let annotations = volume.at("metadata.annotations");
+    let record = annotations[RECORD_ANNOTATION].as_str().and_then(|text| serde_json::from_str::<Record>(text).ok());
+    let Some(Record { health, scrub, .. }) = record.filter(|_| annotations[DELETE_ORDER].is_null()) else {
+        return Vec::new();
+    };
+
+    let subject = reference(object, "PersistentVolume");
+    let problem = |reason: &str, what: &str, cause: &str, since: i64| {
+        let problem = Problem::new(reason, Scope::Cluster, subject.clone(), what).next(describe(&subject));
+        problem.cause(cause).since(Timestamp::from_second(since).ok())
+    };
+    let unhealthy = |reason, what| problem(reason, what, &health.message, health.since);
+
+    let state = match health.state {
+        HealthState::Healthy => None,
+        HealthState::Provisioning => Some(Finding::after(LONG_GRACE, unhealthy("VolumePending", "lacks its copies"))),
+        HealthState::Degraded => Some(Finding::after(SHORT_GRACE, unhealthy("VolumeDegraded", "lacks a healthy copy"))),
+        HealthState::Unavailable => Some(Finding::after(SHORT_GRACE, unhealthy("VolumeUnavailable", "has no quorum"))),
+    };
+    let damage =
+        scrub.finding.map(|finding| problem("VolumeScrubFailed", "failed its scrub", &finding, scrub.finished));
+
+    state.into_iter().chain(damage.map(Finding::new)).collect()
 }
 
 pub fn attachment(object: &Object) -> Vec<Finding> {

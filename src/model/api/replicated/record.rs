@@ -38,6 +38,11 @@ impl Record {
         parse_annotation(&volume.metadata, RECORD_ANNOTATION).unwrap_or_default()
     }
 
+    /// Whether copies of this lineage are deleted with the volume.
+    pub fn owns(&self, lineage: u64) -> bool {
+        self.lineage == Some(lineage) || self.abandoned.contains(&lineage)
+    }
+
     /// The value of [`RECORD_ANNOTATION`].
     pub fn annotation(&self) -> String {
         serde_json::to_string(self).unwrap_or_default()

@@ -4,7 +4,7 @@ use super::create_dir;
 use crate::error::AgentError;
 use crate::eviction::is_system_stopping;
 use crate::images::registries;
-use raftsman_config::{HostConfig, lease_page_path};
+use raftsman_config::{HostConfig, lease_page_path, volume_lease_dir};
 use raftsman_network::interface::{Network, SharedAddresses};
 use raftsman_network::{LinuxConfig, LinuxNetwork, LoadBalancerVips, ResolverLauncher};
 use raftsman_node_host::{KubeletDir, image_dir, log_dir, state_dir};
@@ -53,7 +53,13 @@ impl Dependencies {
         raftsman_runtime::share_mounts(kubelet.root()).map_err(|error| AgentError::file(kubelet.root(), error))?;
 
         let seccomp_dir = kubelet.root().join("seccomp");
-        let pods = PodsConfig { lease_page, log_dir: log_dir(config), seccomp_dir, ..PodsConfig::new(state, group) };
+        let pods = PodsConfig {
+            volume_lease_dir: volume_lease_dir(&lease_page),
+            lease_page,
+            log_dir: log_dir(config),
+            seccomp_dir,
+            ..PodsConfig::new(state, group)
+        };
 
         // The supervisors hold the socket of the rules that restrict their pods, so that those rules last as long as they do.
         let key_file = Some(state_dir(config).join("network-key"));

@@ -8,7 +8,7 @@
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, Pod};
 use parking_lot::RwLock;
 use raftsman_api::fencing::{
-    ANNOTATION, FREEZE, FencingPolicy, RULES_ANNOTATION, Rules, WITNESSES_IN_USE_ANNOTATION, WaitReason,
+    ANNOTATION, FREEZE, FencingPolicy, LeaseSource, RULES_ANNOTATION, Rules, WITNESSES_IN_USE_ANNOTATION, WaitReason,
     fences_while_running, has_grant, is_tied_to_node, storage_wait,
 };
 use raftsman_config::{HostConfig, Timing};
@@ -72,7 +72,13 @@ impl NodeFencing {
         let freeze = self.active.fetch_or(activates, Ordering::SeqCst) || activates;
         let may_move = self.storage_wait(pod).is_none_or(|reason| reason == WaitReason::UnboundClaim);
 
-        FencingPolicy { freeze, ..policy }.fences(pod) && may_move
+        FencingPolicy { freeze, ..policy }.fences(pod) && may_move && !self.runs_on_volume_lease(pod)
+    }
+
+    /// Whether its replicated volumes take the place of the node's lease.
+    fn runs_on_volume_lease(&self, pod: &Pod) -> bool {
+        let cache = self.cache.read();
+        LeaseSource::of(pod, |claim| bound_volume(&cache, pod, claim)) == LeaseSource::Volumes
     }
 
     /// Whether this pod is fenced from now on if it started unfenced.

@@ -170,6 +170,7 @@ impl MainLoop {
             SyncEvent::Synced(epoch) => {
                 self.mark_synced();
                 self.context.volumes.directories.wake();
+                self.context.volumes.wake_replicated();
                 let orphans = self.remove_orphans().await;
                 self.reconcile_mirrors();
                 self.pending_epoch = Some(PendingEpoch { epoch, orphans, since: Instant::now() });
@@ -209,6 +210,7 @@ impl MainLoop {
             }
             Change::Volume(name) => {
                 self.recycle_volume(name);
+                self.context.volumes.wake_replicated();
                 self.context.volumes.directories.wake();
             }
             Change::Node(name) if *name == self.context.node => self.context.status_trigger.request_report(),

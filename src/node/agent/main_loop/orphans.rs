@@ -33,6 +33,7 @@ impl MainLoop {
             }
         }
         self.adopt_damaged_pods().await;
+        self.adopt_volume_users();
         self.adopted_all = true;
 
         let by_uid: BTreeMap<&str, &ObservedPod> = running.iter().map(|pod| (pod.spec.uid.as_str(), pod)).collect();
@@ -73,6 +74,17 @@ impl MainLoop {
         for uid in damaged {
             if !self.workers.contains_key(&uid) {
                 tracing::info!(uid, "removing an unknown pod whose record is damaged");
+                self.spawn_removal(uid, Name::default(), false);
+            }
+        }
+    }
+
+    /// Removes the pods that got a replicated volume but no sandbox. They would keep it attached for ever.
+    fn adopt_volume_users(&mut self) {
+        let users = self.context.volumes.replicated.as_ref().map(|manager| manager.pods()).unwrap_or_default();
+
+        for uid in users {
+            if !self.workers.contains_key(&uid) {
                 self.spawn_removal(uid, Name::default(), false);
             }
         }

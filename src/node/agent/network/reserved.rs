@@ -55,7 +55,8 @@ impl Reserved {
             ips.extend(remote.nodes.iter().map(|node| node.address));
         }
 
-        let mut node_ports = BTreeSet::from([(Protocol::Tcp, config.ports.node)]);
+        let mut node_ports =
+            BTreeSet::from([config.ports.node, config.ports.volumes].map(|port| (Protocol::Tcp, port)));
         node_ports.extend(tunnel_ports.iter().map(|port| (Protocol::Udp, *port)));
 
         let mut ports = node_ports.clone();

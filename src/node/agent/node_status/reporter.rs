@@ -14,6 +14,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Node;
 use parking_lot::RwLock;
 use raftsman_api::fencing::FencingPolicy;
+use raftsman_api::replicated::STORAGE_ANNOTATION;
 use raftsman_config::HostConfig;
 use raftsman_logs::ship::Shipper;
 use raftsman_node_devices::DeviceManager;
@@ -159,6 +160,13 @@ impl StatusReporter {
 
         set_fenced_volumes(node, Arc::clone(drivers), self.stored_node()).await;
         set_directory_annotations(node, &self.volumes.directories);
+
+        if let Some(storage) = self.volumes.replicated.as_ref().and_then(|manager| manager.storage()) {
+            node.metadata
+                .annotations
+                .get_or_insert_default()
+                .insert(STORAGE_ANNOTATION.to_owned(), storage.annotation());
+        }
     }
 }
 

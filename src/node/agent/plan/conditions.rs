@@ -56,6 +56,10 @@ fn initialized(summary: &[ContainerSummary], phase: &str) -> ConditionState {
 
 fn ready(input: &PlanInput<'_>, containers: &ConditionState) -> ConditionState {
     let kind = "Ready";
+    if containers.is_true && input.is_frozen() && input.has_only_volume_lease() {
+        let detail = "frozen: a replicated volume of the pod has no quorum".to_owned();
+        return ConditionState { kind, is_true: false, reason_and_message: Some(("Frozen", detail)) };
+    }
     if containers.is_true && input.is_frozen() {
         let detail =
             "frozen: the node's fencing lease has expired and no leader has granted the pod permission to run since"

@@ -24,7 +24,14 @@ impl FenceState {
 
 impl PlanInput<'_> {
     pub fn is_frozen(&self) -> bool {
-        self.fence.is_frozen(self.observed.and_then(|pod| pod.fence.as_ref()))
+        let status = self.observed.and_then(|pod| pod.fence.as_ref());
+
+        self.fence.is_frozen(status) || (self.has_only_volume_lease() && status.is_none_or(|status| status.epoch == 0))
+    }
+
+    /// Whether the pod needs no grant, because its supervisor admits it whenever its replicated volumes do.
+    pub(super) fn has_only_volume_lease(&self) -> bool {
+        self.observed.is_some_and(|pod| pod.spec.has_volume_lease && !pod.spec.fenced)
     }
 }
 

@@ -6,14 +6,15 @@ use raftsman_runtime::interface::ContainerPhase;
 
 /// Whether the pod waits for the first sync. While the agent was down, a controller may have replaced it: a pod that
 /// runs to completion would do its work twice, and a pod with an identity would run beside its replacement. A fenced
-/// pod waits for its grant instead, which a thaw can give without masters.
+/// pod waits for its grant instead, which a thaw can give without masters. One with a volume lease starts only if its
+/// attachments were not revoked, which they are before any replacement starts.
 pub(super) fn waits_for_sync(input: &PlanInput<'_>) -> bool {
     // The cache lacks the end of a pod that was evicted without masters. Nothing would unmount its volumes a second time.
     if input.unsynced && input.observed.is_some_and(|pod| pod.released) {
         return true;
     }
 
-    if !input.unsynced || input.fence.fenced || has_run_in_sandbox(input) {
+    if !input.unsynced || input.fence.fenced || input.has_only_volume_lease() || has_run_in_sandbox(input) {
         return false;
     }
 

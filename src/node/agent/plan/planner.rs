@@ -91,7 +91,13 @@ fn plan_frozen(input: &PlanInput<'_>, plan: &mut Plan) -> bool {
         return false;
     }
 
-    if input.orphan {
+    // Its volume may never have a quorum again, so a deletion does not wait beyond the grace period.
+    let deadline = input.pod.metadata.deletion_timestamp.as_ref().filter(|_| input.has_only_volume_lease());
+    if let Some(deadline) = deadline.filter(|deadline| deadline.0 > input.now) {
+        plan.wake_by(deadline.0);
+    }
+
+    if input.orphan || deadline.is_some_and(|deadline| deadline.0 <= input.now) {
         match &input.state.removal_error {
             Some(retry) if retry.at > input.now => plan.wake_by(retry.at),
             _ => plan.push(PodAction::RemoveSandbox),

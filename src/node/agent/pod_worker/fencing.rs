@@ -120,7 +120,9 @@ impl Fencing {
             return;
         }
 
-        if !self.fencing.fences_while_running(pod) {
+        // A supervisor that enforces only a volume lease cannot take on the node's.
+        let lacks_node_lease = observed.is_some_and(|sandbox| sandbox.spec.has_volume_lease && !sandbox.spec.fenced);
+        if lacks_node_lease || !self.fencing.fences_while_running(pod) {
             return;
         }
 

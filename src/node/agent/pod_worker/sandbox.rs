@@ -21,7 +21,8 @@ use raftsman_config::HostConfig;
 use raftsman_node_host::pressure::pid_capacity;
 use raftsman_node_monitoring::metrics::OperationMetrics;
 use raftsman_node_objects::cache::{ObjectCache, is_tenant_pod};
-use raftsman_runtime::interface::{PodStatus as ObservedPod, Pods, Resize, RuntimeError};
+use raftsman_node_volumes::VolumeHost;
+use raftsman_runtime::interface::{PodSpec, PodStatus as ObservedPod, Pods, Resize, RuntimeError};
 use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -53,6 +54,7 @@ pub struct Sandbox {
     pods: Arc<dyn Pods>,
     runtime_permits: Arc<Semaphore>,
     fencing: Arc<NodeFencing>,
+    volumes: Arc<VolumeHost>,
     logs: Arc<LogDrain>,
     metrics: Arc<OperationMetrics>,
     cluster_dns: IpAddr,
@@ -67,6 +69,7 @@ impl Sandbox {
             pods: Arc::clone(&context.pods),
             runtime_permits: Arc::clone(&context.runtime_permits),
             fencing: Arc::clone(&context.fencing),
+            volumes: Arc::clone(&context.volumes),
             logs: Arc::clone(&context.logs),
             metrics: Arc::clone(&context.metrics),
             cluster_dns: context.cluster_dns,
@@ -118,7 +121,14 @@ impl Sandbox {
                 for message in omitted_dns_entries(pod, &dns) {
                     self.handle.emit_event(pod, None, EventMessage::dns_entries_omitted(message));
                 }
-                pod_spec(pod, &host_network_name(Path::new("/proc"), &config.name), pids, &dns, fenced)?
+
+                // Not by the cached claims, which may have changed since the volumes were set up.
+                let has_volume_lease =
+                    self.volumes.replicated.as_ref().is_some_and(|manager| manager.pods().contains(&self.handle.uid));
+                PodSpec {
+                    has_volume_lease,
+                    ..pod_spec(pod, &host_network_name(Path::new("/proc"), &config.name), pids, &dns, fenced)?
+                }
             }
         };
 

@@ -106,6 +106,7 @@ pub fn pod_spec(
         resolv_conf: resolv_conf(pod, dns),
         host_aliases,
         fenced,
+        has_volume_lease: false,
         sysctls: sysctls(&spec).map(|(name, value)| (name, value.to_owned())).collect(),
         termination_grace: spec.termination_grace_period_seconds.map(|seconds| duration_from_secs(seconds).as_secs()),
     })

@@ -50,6 +50,11 @@ impl ObjectCache {
         Ok(self.revocations.check(host, role)?)
     }
 
+    /// The time of issue up to which [`Self::check_host`] rejects a node's certificates.
+    pub fn node_revoked_until(&self, node: &str) -> Option<i64> {
+        if self.losses.revocations { Some(i64::MAX) } else { self.revocations.node_revoked_until(node) }
+    }
+
     /// Describes a Secret or ConfigMap of the pod that exists, but that the node cannot read. The pod must wait for it even
     /// if it is optional, or its volume would be emptied and its containers would start without it.
     pub fn unreadable_reference(&self, pod: &Pod) -> Option<String> {

@@ -228,6 +228,10 @@ impl ObjectCache {
         self.volumes.get(name)
     }
 
+    pub fn volumes(&self) -> impl Iterator<Item = &Arc<PersistentVolume>> {
+        self.volumes.values()
+    }
+
     /// Returns the volumes received on the current stream, excluding those only cached.
     pub fn current_volumes(&self) -> impl Iterator<Item = &Arc<PersistentVolume>> {
         self.freshness.volumes.iter().filter_map(|name| self.volumes.get(name))

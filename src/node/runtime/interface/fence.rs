@@ -30,7 +30,7 @@ pub struct FenceStatus {
     pub epoch: u32,
     /// The pod was frozen when a lease expired and has not been readmitted.
     pub frozen: bool,
-    /// The pod's fenced volumes have been shut down, so it can never run again.
+    /// The pod's fenced volumes have been shut down, or its replicated ones taken from it, so it can never run again.
     #[serde(default)]
     pub volumes_shut_down: bool,
 }

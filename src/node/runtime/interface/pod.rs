@@ -69,6 +69,9 @@ pub struct PodSpec {
     /// The pod runs only while the host's fencing lease admits it ([`crate::interface::FencingLease`]).
     #[serde(default)]
     pub fenced: bool,
+    /// The pod runs only while its [`crate::VolumeLease`] is valid.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_volume_lease: bool,
     /// `terminationGracePeriodSeconds`, applied when the host shuts down.
     #[serde(default)]
     pub termination_grace: Option<u64>,
@@ -91,7 +94,7 @@ pub struct PodStatus {
     /// The addresses recorded by [`crate::interface::Pods::set_addresses`]: at most one per family, the primary first.
     /// They survive agent restarts.
     pub addresses: Vec<IpAddr>,
-    /// `None` unless the pod is fenced.
+    /// `None` unless the pod is fenced or has a volume lease.
     pub fence: Option<FenceStatus>,
     /// The sandbox is up: its supervisor is alive, and the pod is not released.
     pub ready: bool,

@@ -21,6 +21,8 @@ pub struct PodsConfig {
     pub supervisor_args: Vec<String>,
     /// The shared memory page with the fencing lease. Must be on a tmpfs visible to all processes of the host.
     pub lease_page: PathBuf,
+    /// Holds the pages of the pods that have a [`crate::VolumeLease`].
+    pub volume_lease_dir: PathBuf,
     /// The directory of `Localhost` seccomp profiles.
     pub seccomp_dir: PathBuf,
     /// A socket that must stay open while any pod runs, also without the agent. Every supervisor keeps a descriptor of it,
@@ -34,6 +36,7 @@ impl PodsConfig {
         let state_dir: PathBuf = state_dir.into();
         Self {
             lease_page: state_dir.join("promise"),
+            volume_lease_dir: state_dir.join("promise.volumes"),
             log_dir: state_dir.join("log"),
             seccomp_dir: state_dir.join("seccomp"),
             state_dir,

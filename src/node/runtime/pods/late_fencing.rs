@@ -27,7 +27,8 @@ pub(crate) async fn start(inner: &Inner, uid: &str, epoch: u32) -> Result<(), Ru
 }
 
 async fn request_fencing(inner: &Inner, uid: &str, epoch: u32) -> Result<(), RuntimeError> {
-    let config = FencingConfig { page: inner.config.lease_page.clone(), group: inner.config.pod_cgroup(uid) };
+    let page = inner.config.lease_page.clone();
+    let config = FencingConfig { page, group: inner.config.pod_cgroup(uid), ..FencingConfig::default() };
     let reply = client::call(&inner.config.pod(uid).directory, &Request::StartFencing { epoch, config }).await;
 
     reply.map(drop).map_err(|error| error.into_runtime_error(&format!("pod {uid}")))

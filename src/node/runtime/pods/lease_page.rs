@@ -38,6 +38,10 @@ impl LeasePage {
         FencingLease { epoch: self.page.u32s[0].load(SeqCst), until }
     }
 
+    pub(crate) fn unmap(self) {
+        self.page.unmap();
+    }
+
     /// Writes a new lease. Only one process may write at a time.
     pub(crate) fn write(&self, lease: FencingLease) {
         // Write the epoch first, so that a pod of the old epoch never sees the new expiry paired with its own epoch.

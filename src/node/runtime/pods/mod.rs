@@ -40,6 +40,7 @@ mod stop;
 #[cfg(test)]
 mod tests;
 mod users;
+mod volume_lease;
 
 pub use app_armor::has_app_armor;
 pub use config::PodsConfig;
@@ -48,3 +49,4 @@ pub use held_socket::held_socket;
 pub(crate) use lease_page::LeasePage;
 pub use local::LocalPods;
 pub use purge::{discard_spilled_records, purge};
+pub use volume_lease::VolumeLease;

@@ -135,9 +135,12 @@ pub(crate) fn spawn_supervisor(inner: &Inner, uid: &str) -> Result<(), RuntimeEr
         all_pins: inner.config.pins(),
         others: inner.other_agent_mounts(),
         cgroup: inner.config.supervisors_cgroup(),
-        fencing: spec
-            .fenced
-            .then(|| FencingConfig { page: inner.config.lease_page.clone(), group: inner.config.pod_cgroup(uid) }),
+        fencing: (spec.fenced || spec.has_volume_lease).then(|| FencingConfig {
+            page: inner.config.lease_page.clone(),
+            group: inner.config.pod_cgroup(uid),
+            volume_page: spec.has_volume_lease.then(|| super::VolumeLease::path(&inner.config.volume_lease_dir, uid)),
+            ignores_node_lease: !spec.fenced,
+        }),
         termination_grace: spec.termination_grace,
     };
     record::write_volatile(&paths.file(BOOT_FILE), &boot).map_err(io_error(&context))?;

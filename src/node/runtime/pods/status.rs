@@ -265,7 +265,8 @@ pub(crate) fn pod(config: &PodsConfig, uid: &str) -> Result<PodStatus, RuntimeEr
     let containers = containers.iter().map(StoredContainer::status).collect();
 
     // An unreadable record counts as not admitted.
-    let fence = record.spec.fenced.then(|| FenceRecord::read(&paths.directory).unwrap_or_default().status);
+    let has_fence = record.spec.fenced || record.spec.has_volume_lease;
+    let fence = has_fence.then(|| FenceRecord::read(&paths.directory).unwrap_or_default().status);
     let addresses = record.addresses();
     let spec = record.spec;
     let sandbox_created_at = sandbox.map(|sandbox| sandbox.since);

@@ -1,6 +1,9 @@
 //! Fencing enforcement: the supervisor freezes its pod when the host's lease no longer admits it, and thaws it only on
 //! a leader's grant. It also shuts down the pod's fenced volumes; such a pod never runs again.
 //!
+//! A pod with replicated volumes has their lease too, or only that. The supervisor thaws it by itself when they renew it,
+//! and kills it when they have ended it.
+//!
 //! The supervisor and its guard process enforce the lease independently. A pod runs past its lease only if both are
 //! stopped, or dead and not yet replaced by the agent, while its containers are not. After a host suspend, or after all
 //! processes were stopped, both timers fire at once, but containers may run until one of the two is scheduled. This is
@@ -8,7 +11,7 @@
 
 use crate::cgroup::{self, Freezer, Hierarchies};
 use crate::interface::{FenceStatus, FencedVolume};
-use crate::pods::LeasePage;
+use crate::supervisor::pod_lease::PodLease;
 use crate::supervisor::protocol::{FENCE_FILE, FencingConfig, ProcessId};
 use crate::supervisor::record::Placement;
 use crate::supervisor::volume_fence::{self, VolumeFence};
@@ -90,7 +93,9 @@ impl Gate {
 
 pub(crate) struct Fence {
     directory: PathBuf,
-    lease: LeasePage,
+    lease: PodLease,
+    /// The epoch of the last grant that this process knows, or 0.
+    granted_epoch: u32,
     gate: Gate,
     freezer: Freezer,
     hierarchies: Hierarchies,
@@ -112,7 +117,7 @@ impl Fence {
     /// Restores the state recorded by an earlier supervisor and starts a guard. The caller must be single-threaded.
     pub(crate) fn open(directory: &Path, hierarchies: &Hierarchies, fencing: &FencingConfig) -> io::Result<Self> {
         let FenceRecord { status, volumes, .. } = FenceRecord::read(directory)?;
-        let lease = LeasePage::open(&fencing.page)?;
+        let lease = PodLease::open(fencing)?;
         let freezer = Freezer::new(hierarchies, &fencing.group)
             .ok_or_else(|| io::Error::other("this host has no cgroup freezer, which a fenced pod needs"))?;
         let gate = Gate::new(status.epoch)?;
@@ -122,6 +127,7 @@ impl Fence {
         let mut fence = Self {
             directory: directory.to_owned(),
             lease,
+            granted_epoch: status.epoch,
             gate,
             freezer,
             hierarchies: hierarchies.clone(),
@@ -190,7 +196,11 @@ impl Fence {
     /// Freezes the pod unless the lease admits it. Returns true if its status changed.
     pub(crate) fn enforce(&mut self) -> bool {
         let _ = self.timer.wait();
+        if self.lease.has_ended() {
+            return self.end();
+        }
 
+        let has_resumed = self.resume();
         let epoch = self.gate.epoch();
         let lease = self.lease.read();
         if lease.admits(epoch, sys::boottime()) {
@@ -199,7 +209,7 @@ impl Fence {
                 self.thaw();
             }
             self.wake_at(lease.until);
-            return false;
+            return has_resumed;
         }
 
         if !self.volumes.volumes.is_empty() {
@@ -208,7 +218,13 @@ impl Fence {
             self.shut_down_volumes();
         }
 
-        if let Err(error) = self.freezer.freeze_and_wait() {
+        // Nothing announces a renewal by the volumes. Processes that wait for them freeze only once they get a response.
+        let is_polling = self.lease.has_volumes() && self.status.epoch == 0;
+        if self.lease.has_volumes() {
+            self.wake_at(sys::boottime().saturating_add(RETRY_DELAY));
+        }
+
+        if let Err(error) = if is_polling { self.freezer.freeze() } else { self.freezer.freeze_and_wait() } {
             log_error(&format!("cannot freeze the pod: {error}\n"));
             self.wake_at(sys::boottime().saturating_add(RETRY_DELAY));
         }
@@ -217,10 +233,44 @@ impl Fence {
         let newly_frozen = self.status.epoch != 0;
         if newly_frozen {
             self.status = FenceStatus { epoch: 0, frozen: true, ..self.status };
-            log_error(&format!("pod frozen: the node's fencing lease of epoch {epoch} has expired\n"));
+            log_error(&format!("pod frozen: its fencing lease of epoch {epoch} has expired\n"));
             self.save();
         }
         newly_frozen
+    }
+
+    /// Opens the gate if the pod's replicated volumes have renewed its lease. Returns true if its status changed.
+    fn resume(&mut self) -> bool {
+        let epoch = self.lease.resumable_epoch(self.granted_epoch);
+        // The guard may have shut the fenced volumes down.
+        let is_intact = self.volumes.volumes.is_empty() && !self.status.volumes_shut_down;
+        if self.gate.epoch() != 0 || !is_intact || !self.lease.read().admits(epoch, sys::boottime()) {
+            return false;
+        }
+
+        self.status = FenceStatus { epoch, frozen: false, ..self.status };
+        self.save();
+        self.gate.admit(epoch);
+        true
+    }
+
+    /// Kills a pod whose replicated volume was taken from it. Returns true if its status changed.
+    fn end(&mut self) -> bool {
+        self.gate.close(self.gate.epoch());
+        self.shut_down_volumes();
+
+        // Recorded first, so that the agent does not take the exits for the containers' own.
+        let ended = FenceStatus { epoch: 0, frozen: true, volumes_shut_down: true };
+        let is_news = std::mem::replace(&mut self.status, ended) != ended;
+        if is_news {
+            log_error("pod killed: the attachment of a replicated volume has ended\n");
+            self.save();
+        }
+
+        if cgroup::kill_all(&self.hierarchies, &self.group, Duration::ZERO).is_err() {
+            self.wake_at(sys::boottime().saturating_add(RETRY_DELAY));
+        }
+        is_news
     }
 
     /// Applies a leader's grant for `epoch` and thaws the pod. Returns false if the lease no longer admits it.
@@ -241,6 +291,7 @@ impl Fence {
 
         self.status = FenceStatus { epoch, frozen: false, ..self.status };
         self.write_record()?;
+        self.granted_epoch = epoch;
         self.gate.admit(epoch);
         self.thaw();
 

@@ -4,8 +4,8 @@
 #![allow(unsafe_code, reason = "fork, and what its child may do")]
 
 use crate::cgroup::Freezer;
-use crate::pods::LeasePage;
 use crate::supervisor::fence::Gate;
+use crate::supervisor::pod_lease::PodLease;
 use crate::supervisor::protocol::ProcessId;
 use crate::supervisor::volume_fence::VolumeFence;
 use nix::unistd::{ForkResult, fork, getppid};
@@ -27,7 +27,7 @@ const NICE: i32 = -20;
 
 /// Forks the guard. The caller must be single-threaded.
 pub(crate) fn spawn(
-    lease_page: &LeasePage,
+    pod_lease: &PodLease,
     gate: &Gate,
     freezer: &Freezer,
     volumes: &VolumeFence,
@@ -43,7 +43,7 @@ pub(crate) fn spawn(
             // SAFETY: installs no handler. The kernel then reaps the child that shuts down the volumes.
             unsafe { libc::signal(libc::SIGCHLD, libc::SIG_IGN) };
             sys::set_nice(NICE);
-            watch(lease_page, gate, freezer, volumes, &supervisor, pid)
+            watch(pod_lease, gate, freezer, volumes, &supervisor, pid)
         }
         ForkResult::Parent { child } => {
             let pid = child.as_raw();
@@ -79,7 +79,7 @@ fn exit_if_pod_is_gone(freezer: &Freezer) {
 }
 
 fn watch(
-    lease_page: &LeasePage,
+    pod_lease: &PodLease,
     gate: &Gate,
     freezer: &Freezer,
     volumes: &VolumeFence,
@@ -88,7 +88,7 @@ fn watch(
 ) -> ! {
     loop {
         let epoch = gate.epoch();
-        let lease = lease_page.read();
+        let lease = pod_lease.read();
         if lease.admits(epoch, sys::boottime()) {
             sys::sleep_until(lease.until);
             continue;

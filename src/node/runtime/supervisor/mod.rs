@@ -25,6 +25,7 @@ mod output;
 mod overlay;
 mod parent_death;
 mod pause;
+mod pod_lease;
 mod propagation;
 pub(crate) mod protocol;
 pub(crate) mod record;

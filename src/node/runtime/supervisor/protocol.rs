@@ -81,6 +81,12 @@ pub(crate) struct FencingConfig {
     pub page: PathBuf,
     /// The pod's cgroup.
     pub group: String,
+    /// The page with the lease of the pod's replicated volumes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub volume_page: Option<PathBuf>,
+    /// The pod runs on that lease alone.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ignores_node_lease: bool,
 }
 
 /// Identifies a process even if its PID is reused.

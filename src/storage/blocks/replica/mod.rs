@@ -13,11 +13,13 @@ mod send;
 mod serve;
 mod snapshot;
 mod status;
+mod summary;
 
 pub use recovery::RecoveryPlan;
 pub use scrub::ScrubReport;
 pub use snapshot::Snapshot;
 pub use status::{CopyStatus, Health, Status};
+pub use summary::{MemberSummary, Summary};
 
 use crate::error::Error;
 use crate::group::Operation;

@@ -70,6 +70,15 @@ pub(super) fn warnings(
         }
     }
 
+    // The volume process outlives the service, so on a host that has had one, the listener may be that.
+    let port = file.ports.volumes;
+    if facts.config.is_none() && facts.listening_ports.contains(&port) {
+        warnings.push(format!(
+            "{name}: TCP port {port} is in use, so the node cannot hold replicated volumes; stop the process that \
+             `ss -ltnp` shows, or change ports.volumes"
+        ));
+    }
+
     let port = file.network.overlay.vxlan_port;
     if backend == Some(BackendName::Vxlan) && is_udp_port_taken(host, facts, port) {
         warnings.push(format!(

@@ -10,6 +10,7 @@ use crate::command::selection::ROOT;
 use crate::plan::LocalCluster;
 use anyhow::{Context, bail};
 use raftsman_api::lineage::data_dir::STAMP_FILE;
+use raftsman_api::replicated::MOUNTS_DIR;
 use raftsman_cli::machine::{PLAN_FILE, mount_points, real_path, unmount_matching};
 use raftsman_config::{LOG_STORE_DIRECTORY, NODE_SECRETS_KEY_FILE, key_dir_beside};
 use std::io::ErrorKind;
@@ -149,7 +150,16 @@ pub fn abandon(cluster: &LocalCluster) -> anyhow::Result<()> {
 /// Unmounts what a host's agent and pods have mounted, and no disk that holds the host's directory, store or volumes.
 pub fn unmount_host(dir: &Path) -> Vec<anyhow::Error> {
     let dir = real_path(dir);
-    unmount_matching(|mount_point| is_hosts_mount(&dir, mount_point))
+    let errors = unmount_matching(|mount_point| is_hosts_mount(&dir, mount_point));
+
+    // The supervisors of other hosts have copies of these mounts, which would keep the loop devices. They go with the mount
+    // points. Nothing is removed recursively, in case a volume is still mounted.
+    for volume in entries(&dir.join("node").join(MOUNTS_DIR)).unwrap_or_default() {
+        let _ = std::fs::remove_dir(volume.join("mount"));
+        let _ = std::fs::remove_file(volume.join("device"));
+    }
+
+    errors
 }
 
 fn is_hosts_mount(host_dir: &Path, mount_point: &Path) -> bool {

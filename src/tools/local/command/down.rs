@@ -124,6 +124,7 @@ fn holds_cluster(dir: &Path, is_default: bool) -> bool {
 pub fn remove_lease_page(host: &Path) {
     let page = lease_page_path(&host.join("node"));
     let _ = std::fs::remove_file(&page);
+    let _ = std::fs::remove_dir_all(raftsman_config::volume_lease_dir(&page));
     // Fails while the directory holds other nodes' pages.
     let _ = page.parent().map(std::fs::remove_dir);
 }

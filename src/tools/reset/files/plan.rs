@@ -5,6 +5,7 @@ use crate::host::{DEFAULT_KUBELET_DIR, Host, entries, name_of};
 use crate::mounts::Mounts;
 use raftsman_api::lineage::data_dir::{RECORD_FILE, STAMP_FILE};
 use raftsman_api::lineage::history::LINEAGE_FILE;
+use raftsman_api::replicated::{COPIES_DIR, MOUNTS_DIR, PROCESS_DIR};
 use raftsman_cli::machine::{LocalClusterIdentity, real_path};
 use raftsman_config::{NODE_SECRETS_KEY_FILE, key_dir_beside, lease_page_path};
 use std::path::{Path, PathBuf};
@@ -26,8 +27,10 @@ const STORE_ENTRIES: [&str; 12] = [
     "lineage",
 ];
 /// In `DATA_DIR/node`, besides the pods and local volumes.
-const NODE_ENTRIES: [&str; 16] = [
+const NODE_ENTRIES: [&str; 18] = [
     LINEAGE_FILE,
+    MOUNTS_DIR,
+    PROCESS_DIR,
     "populated",
     "desired",
     "faults",
@@ -313,7 +316,8 @@ impl Planner<'_> {
 
     fn node(&mut self, delete_volumes: bool) {
         // The page is named after the path as configured.
-        self.delete([lease_page_path(&self.host.config.data_dir.join("node"))]);
+        let lease_page = lease_page_path(&self.host.config.data_dir.join("node"));
+        self.delete([raftsman_config::volume_lease_dir(&lease_page), lease_page]);
         let dir = self.host.node_dir();
         if !self.can_enter(&dir) {
             return;
@@ -323,6 +327,7 @@ impl Planner<'_> {
 
         let fault_disks = dir.join(FAULT_DISKS);
         self.volumes(dir.join("local-path"), delete_volumes);
+        self.volumes(dir.join(COPIES_DIR), delete_volumes);
         // Volumes link into their fault disks, which are planned next.
         self.plan.kept.retain(|path, _| !path.starts_with(&fault_disks));
         self.volumes(fault_disks, delete_volumes);

@@ -13,6 +13,7 @@ use crate::network::{
 };
 use crate::node_status::{StatusReporter, report_csi_drivers};
 use crate::plugins::{register_plugins, serve_device_plugins, serve_pod_resources};
+use crate::replicated_volumes::CopyReporter;
 use crate::reservations::{ReservationEnforcer, Reservations};
 use crate::service::UsageHistory;
 use crate::stream::{CertificateRenewer, Client, SyncEvent};
@@ -133,6 +134,14 @@ impl Wiring {
             status_trigger: self.status_trigger.clone(),
         };
         tasks.supervise("node-local-directories", Arc::new(directories), DirectoryReconciler::run);
+
+        if let Some(manager) = self.volumes.replicated.clone() {
+            let reporter =
+                CopyReporter { outbox: Arc::clone(&client.outbox), status_trigger: self.status_trigger.clone() };
+            tasks.supervise("node-replicated-volumes", (manager, Arc::new(reporter)), |(manager, reporter)| {
+                manager.run(reporter)
+            });
+        }
 
         let state = (Arc::clone(&self.devices), Arc::clone(&client.outbox));
         tasks.supervise("node-device-drivers", state, |(devices, outbox)| async move {

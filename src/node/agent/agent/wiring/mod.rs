@@ -26,6 +26,7 @@ use raftsman_node_host::{KubeletDir, MachineInfo, state_dir};
 use raftsman_node_monitoring::ServiceSyncs;
 use raftsman_node_monitoring::metrics::PodInventory;
 use raftsman_node_objects::cache::ObjectCache;
+use raftsman_node_replicated::Manager;
 use raftsman_node_volumes::VolumeHost;
 use raftsman_runtime::interface::Pods;
 use std::net::IpAddr;
@@ -80,7 +81,8 @@ impl Wiring {
 
         let kubelet = KubeletDir::new(config.kubelet_dir.clone());
         let devices = DeviceManager::new(kubelet.root());
-        let volumes = volume_host(&config, kubelet);
+        let mut volumes = volume_host(&config, kubelet);
+        volumes.replicated = Some(Arc::new(Manager::new(&config, deps.pods.pods_dir(), Arc::clone(&cache))));
 
         let policies =
             PolicyEnforcer::new(config.network.pod_cidr, Arc::clone(&deps.network), Arc::clone(&cache), events.clone());

@@ -92,7 +92,7 @@ impl VolumeFence {
 fn termination() -> Termination {
     Termination {
         reason: VOLUME_SHUT_DOWN,
-        message: "The node shut down the file systems of the pod's fenced volumes when its fencing lease ended."
+        message: "The node shut down the file systems of the pod's fenced or replicated volumes when its lease ended."
             .to_owned(),
         grace: Duration::ZERO,
         is_disruption: true,

@@ -136,6 +136,7 @@ impl Volumes {
         let unreadable = self.cache.read().unreadable_reference(pod);
         let awaited = awaited.or(unreadable.map(|object| format!("waiting for a master to send {object} again")));
         let awaited = awaited.or_else(|| volumes::waiting_for(pod, &self.cache.read()));
+        let awaited = awaited.or_else(|| self.host.awaited_attachment(pod, &self.cache.read()));
         let awaited = awaited.or_else(|| fencing.grant_blocker(state, pod, observed));
         if let Some(reason) = awaited.or_else(|| devices.blocker(pod, observed)) {
             // Not a failure: a change of the awaited object triggers the retry at once.
@@ -326,6 +327,10 @@ impl Volumes {
         match try_catch_blocking(move || kubelet_paths.unexpose(&uid)).await {
             Ok(result) => errors.extend(result.err().map(|error| format!("failed to unmount a volume: {error}"))),
             Err(panic) => errors.push(panic.record("pod-worker", "unmounting volumes").to_string()),
+        }
+
+        if let Some(manager) = &self.host.replicated {
+            manager.unmount_after(&self.handle.uid).await;
         }
 
         errors.extend(self.host.drivers.tear_down_pod(&self.handle.uid).await.err().map(|error| error.to_string()));

@@ -75,6 +75,7 @@ impl Setup {
         }
 
         self.host.kubelet_paths.unexpose_in_background(uid.to_owned());
+        self.host.wake_replicated();
         self.host.drivers.clean_up_orphans(|other| other != uid);
     }
 }
