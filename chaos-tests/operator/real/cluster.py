@@ -38,7 +38,7 @@ def copy(source: Path, target: Path) -> None:
 
 
 def copy_keys(source: Path, target: Path) -> None:
-    """Follows links: a master's `disk.key` and `backup.key` may lead into `DATA_DIR.keys`."""
+    """Follows links: a host's keys may lead into `DATA_DIR.keys`."""
     remove(target)
     run("cp", "-a", "--dereference", source, target)
 

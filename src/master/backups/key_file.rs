@@ -5,7 +5,8 @@
 use crate::error::{FileError, KeyError};
 use raftsman_backup::{Keyring, Passphrase};
 use raftsman_config::HostConfig;
-use raftsman_master_base::{DiskKeys, write_key_file};
+use raftsman_master_base::DiskKeys;
+use raftsman_pki::write_key_file;
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, Clone)]
@@ -29,7 +30,7 @@ impl KeyFile {
         let key = keyring.current().map_err(KeyError::Generate)?;
 
         if keyring != saved {
-            match write_key_file(&self.path, &keyring.to_text()) {
+            match write_key_file(&self.path, keyring.to_text()) {
                 Ok(()) => {}
                 Err(error) if disk_keys.is_empty() => return Err(KeyError::SaveKeyFile(error)),
                 // The directory may be read-only. The key can be derived again.

@@ -1,7 +1,7 @@
 //! The key file for encryption at rest: in the PKI directory by default, or at the configured path.
 
-use crate::key_link::{move_and_link, write_key_file};
 use raftsman_config::{HostConfig, key_dir_beside};
+use raftsman_pki::{MissingKey, move_and_link, write_key_file};
 use raftsman_store::KeyStore;
 use std::io;
 use std::os::unix::fs::PermissionsExt;
@@ -35,9 +35,9 @@ impl DiskKeys {
         }
 
         let dir = key_dir_beside(&config.data_dir);
-        let moved = move_and_link(&keys.0, &dir).and_then(|()| move_and_link(&keys.backup_key_path(), &dir));
+        move_and_link(&keys.0, &dir, MissingKey::EmptyFile)?;
 
-        moved.map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", dir.display())))
+        move_and_link(&keys.backup_key_path(), &dir, MissingKey::EmptyFile)
     }
 
     pub fn into_path(self) -> PathBuf {

@@ -1,7 +1,8 @@
-//! Takes a master's keys for encryption at rest out of its `dataDir`, once no rollback is possible.
+//! Takes a master's keys out of its `dataDir`, once no rollback is possible.
 
 use raftsman_config::HostConfig;
 use raftsman_master_base::DiskKeys;
+use raftsman_pki::move_credential_keys;
 use raftsman_state::level::cluster_level;
 use raftsman_state::store::Store;
 use raftsman_util::panic_guard::try_catch_blocking;
@@ -13,8 +14,9 @@ const MIGRATION_LEVEL: u32 = 5;
 pub async fn run(config: &HostConfig, store: &dyn Store) -> Infallible {
     if config.has_pki_in_data_dir() && reaches_level(store).await {
         let config = config.clone();
+        let migrate = move || DiskKeys::move_out_of_data_dir(&config).and_then(|()| move_credential_keys(&config));
 
-        if let Ok(Err(error)) = try_catch_blocking(move || DiskKeys::move_out_of_data_dir(&config)).await {
+        if let Ok(Err(error)) = try_catch_blocking(migrate).await {
             tracing::warn!(%error, "failed to move the keys out of dataDir, so a copy of it reveals the Secrets");
         }
     }

@@ -75,7 +75,7 @@ impl CertificateAuthority {
 
         let ca = Self::generate(cluster)?;
         ca.keys.write(dir)?;
-        crate::write_private(&dir.join("sa.key"), &ca.service_account_key)?;
+        crate::write_key_file(&dir.join("sa.key"), &ca.service_account_key)?;
         // Written last, because its presence implies that the keys exist.
         crate::write_public(&dir.join("ca.crt"), &ca.certificate)?;
         Ok(ca)
@@ -186,10 +186,10 @@ impl CertificateAuthority {
         crate::write_public(&dir.join("ca.crt"), &self.certificate)?;
         if host.roles.contains(&raftsman_config::Role::Master) {
             self.keys.write(dir)?;
-            crate::write_private(&dir.join("sa.key"), &self.service_account_key)?;
+            crate::write_key_file(&dir.join("sa.key"), &self.service_account_key)?;
         }
 
-        crate::write_private(&dir.join("host.key"), &issued.key)?;
+        crate::write_key_file(&dir.join("host.key"), &issued.key)?;
         // Written last, because its presence implies that the other files exist.
         crate::write_public(&dir.join("host.crt"), &issued.certificate)
     }

@@ -13,7 +13,7 @@ use tokio::sync::Mutex;
 
 /// Lets a copy of several files finish before they are read.
 const SETTLE_DELAY: Duration = Duration::from_millis(100);
-/// inotify misses changes behind symbolic links, and a directory that is replaced as a whole.
+/// inotify misses changes behind most symbolic links, and a directory that is replaced as a whole.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A host's PKI directory and the credentials loaded from it.
@@ -88,6 +88,10 @@ impl PkiDirectory {
 
         let mut last_error = String::new();
         loop {
+            if let Ok(inotify) = &inotify {
+                self.watch_linked_key(inotify.get_ref());
+            }
+
             let error = self.reload().err().map(|error| error.to_string()).unwrap_or_default();
             if !error.is_empty() && error != last_error {
                 tracing::warn!(%dir, error, "ignoring changed certificate files; the previous ones stay in use");
@@ -103,6 +107,16 @@ impl PkiDirectory {
         let inotify = Inotify::new()?;
         inotify.watch(&self.pki.dir)?;
         raftsman_sys::register(inotify, Interest::READABLE)
+    }
+
+    /// A key that has left `dataDir` is replaced through its link, which causes no event in the PKI directory.
+    fn watch_linked_key(&self, inotify: &Inotify) {
+        if let Ok(target) = std::fs::read_link(self.pki.dir.join("host.key"))
+            && let Some(dir) = target.parent()
+        {
+            // After a failure, the periodic check still finds the change.
+            let _ = inotify.watch(&self.pki.dir.join(dir));
+        }
     }
 
     pub(crate) fn reload(&self) -> Result<(), PkiError> {

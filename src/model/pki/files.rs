@@ -10,20 +10,20 @@ pub(crate) fn read(path: &Path) -> Result<String, PkiError> {
 
 /// Writes a file that only its owner may read.
 pub fn write_private(path: &Path, content: &str) -> Result<(), PkiError> {
-    write(path, content, PRIVATE_MODE)
+    write(path, content.as_bytes(), PRIVATE_MODE)
 }
 
 /// Writes a world-readable file.
 pub fn write_public(path: &Path, content: &str) -> Result<(), PkiError> {
-    write(path, content, 0o644)
+    write(path, content.as_bytes(), 0o644)
 }
 
-fn write(path: &Path, content: &str, mode: u32) -> Result<(), PkiError> {
+pub(crate) fn write(path: &Path, content: &[u8], mode: u32) -> Result<(), PkiError> {
     let failed = |error: std::io::Error| PkiError::file(path, error);
     if let Some(parent) = path.parent() {
         std::fs::create_dir_all(parent).map_err(failed)?;
     }
 
     // Losing a key in a power loss would also lose the data that it protects.
-    atomic_file::write(path, content.as_bytes(), mode, Durability::Durable).map_err(failed)
+    atomic_file::write(path, content, mode, Durability::Durable).map_err(failed)
 }

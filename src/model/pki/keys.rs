@@ -39,7 +39,7 @@ impl CaKeys {
     /// # Errors
     /// The write fails.
     pub fn write(&self, dir: &Path) -> Result<(), PkiError> {
-        crate::write_private(&dir.join("ca.key"), &self.pems().flat_map(|pem| [pem, "\n"]).collect::<String>())
+        crate::write_key_file(&dir.join("ca.key"), self.pems().flat_map(|pem| [pem, "\n"]).collect::<String>())
     }
 
     pub fn contains(&self, ca: &CaCertificate) -> bool {

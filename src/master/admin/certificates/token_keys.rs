@@ -207,7 +207,7 @@ impl TokenKeyRotation {
         if keys != before && !keys.is_empty() {
             let path = self.status.pki.join("sa.key");
             let text = keys.iter().map(|key| &*key.pem).collect::<String>();
-            let written = tokio::task::spawn_blocking(move || raftsman_pki::write_private(&path, &text)).await;
+            let written = tokio::task::spawn_blocking(move || raftsman_pki::write_key_file(&path, &text)).await;
             written?.map_err(KeyFileError::Write)?;
             tracing::info!(keys = ?keys.iter().map(|key| &key.id).collect::<Vec<_>>(), "updated the service account keys");
         }

@@ -3,7 +3,7 @@
 use crate::members::service::request_with_timeout;
 use raftsman_config::Pki;
 use raftsman_master_base::Peers;
-use raftsman_pki::{PkiError, write_private};
+use raftsman_pki::{PkiError, write_key_file};
 use raftsman_proto::v1::membership_client::MembershipClient;
 use raftsman_proto::v1::{KeysRequest, KeysResponse};
 use raftsman_state::store::Members;
@@ -70,7 +70,7 @@ fn write(pki: &Pki, keys: &KeysResponse) -> Result<(), FetchError> {
         return Err(FetchError::NoKeys);
     }
 
-    write_private(&pki.dir.join("sa.key"), &keys.sa_key)?;
-    write_private(&pki.dir.join("ca.key"), &keys.ca_key)?;
+    write_key_file(&pki.dir.join("sa.key"), &keys.sa_key)?;
+    write_key_file(&pki.dir.join("ca.key"), &keys.ca_key)?;
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! The container runtime and network that the agent drives.
 
 use super::create_dir;
+use crate::encryption::network_key_path;
 use crate::error::AgentError;
 use crate::eviction::is_system_stopping;
 use crate::images::registries;
@@ -56,7 +57,7 @@ impl Dependencies {
         let pods = PodsConfig { lease_page, log_dir: log_dir(config), seccomp_dir, ..PodsConfig::new(state, group) };
 
         // The supervisors hold the socket of the rules that restrict their pods, so that those rules last as long as they do.
-        let key_file = Some(state_dir(config).join("network-key"));
+        let key_file = Some(network_key_path(config));
         let network = LinuxConfig { resolver, key_file, ..LinuxConfig::default() };
         let network = LinuxNetwork::inheriting(network, raftsman_runtime::held_socket(&pods).await).await?;
         let held_socket = Some(Arc::new(network.table_owner().await?));

@@ -6,7 +6,7 @@ mod wiring;
 
 pub use dependencies::Dependencies;
 
-use crate::encryption::{SecretCipher, protect_pod_files};
+use crate::encryption::{SecretCipher, move_keys, protect_pod_files};
 use crate::error::AgentError;
 use crate::eviction::GracefulShutdown;
 use crate::fencing::{FencingMonitor, FencingService, LeaseState};
@@ -88,6 +88,7 @@ impl Agent {
         let stored = Cache::open(state.join("desired"))?.with_cipher(Arc::new(SecretCipher::open(&config)));
         let desired = DesiredState::new(stored, Arc::clone(&cache), event_tx.clone());
         let pod_file_protection = protect_pod_files(desired.cipher(), Arc::clone(&deps.pods));
+        let key_migration = move_keys(desired.cipher(), config.clone());
         let fencing = FencingService::new(&config.name);
         let lease = Arc::new(LeaseState::open(&config, Arc::clone(&deps.pods), fencing.ledger()));
         let host_ports = HostPortTable::new(existing_host_ports(deps.pods.as_ref(), &cache).await);
@@ -109,6 +110,7 @@ impl Agent {
         let mut tasks = Tasks::default();
         tasks.spawn(server);
         tasks.spawn(pod_file_protection);
+        tasks.spawn(key_migration);
         wiring.start_monitoring(&mut tasks, &client, kubelet_api);
         wiring.start_network(&mut tasks, &client, network_changes);
         wiring.start_load_balancer(&mut tasks, &client);

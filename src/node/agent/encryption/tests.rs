@@ -1,5 +1,6 @@
-use super::SecretCipher;
+use super::{SecretCipher, move_keys, network_key_path};
 use crate::stream::Cache;
+use futures::FutureExt as _;
 use raftsman_config::HostConfig;
 use serde_json::json;
 use std::fs;
@@ -153,4 +154,24 @@ fn file_is_converted_once_and_a_torn_one_is_an_error() {
         fs::write(&path, &stored[..length]).unwrap();
         assert!(cipher.read(&path).is_err(), "{length}");
     }
+}
+
+#[tokio::test]
+async fn keys_leave_the_data_dir_only_with_the_start_of_encryption() {
+    let root = tempfile::tempdir().unwrap();
+    let config = config(root.path(), "data/pki");
+    let key = config.pki.dir.join("host.key");
+    raftsman_pki::write_private(&key, "key").unwrap();
+    raftsman_pki::write_key_file(&network_key_path(&config), [0xff; 32]).unwrap();
+
+    let cipher = Arc::new(SecretCipher::open(&config));
+    let mut moving = Box::pin(move_keys(Arc::clone(&cipher), config.clone()));
+    assert!(moving.as_mut().now_or_never().is_none());
+    assert!(!key.is_symlink());
+
+    cipher.enable();
+    moving.await;
+    assert_eq!(fs::read_link(&key).unwrap(), root.path().join("data.keys/host.key"));
+    assert!(network_key_path(&config).is_symlink());
+    assert_eq!(fs::read(root.path().join("data.keys/network-key")).unwrap(), [0xff; 32]);
 }

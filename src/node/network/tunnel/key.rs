@@ -2,10 +2,9 @@
 
 use boringtun::x25519::{self, StaticSecret};
 use raftsman_api::backend::PublicKey;
-use std::fs::{self, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use raftsman_pki::write_key_file;
 use std::path::Path;
+use std::{fs, io};
 
 /// An X25519 private key. It never leaves this node.
 #[derive(Clone)]
@@ -16,7 +15,7 @@ impl PrivateKey {
         Self(rand::random())
     }
 
-    /// Loads the key from a file, or creates the file with a new key.
+    /// Loads the key from a file, or creates the file with a new key. Follows a symlink.
     ///
     /// # Errors
     /// The file cannot be read or written.
@@ -24,15 +23,13 @@ impl PrivateKey {
         match fs::read(path) {
             Ok(bytes) if bytes.len() == 32 => return Ok(Self(bytes.try_into().unwrap_or_default())),
             // Truncated by a crash, so it was never published.
-            Ok(_) => fs::remove_file(path)?,
+            Ok(_) => {}
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(error),
         }
 
         let key = Self::generate();
-        let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
-        file.write_all(&key.0)?;
-        file.sync_all()?;
+        write_key_file(path, key.0).map_err(io::Error::other)?;
 
         Ok(key)
     }

@@ -174,7 +174,7 @@ pub fn write_keys(dir: &Path, keys: &[KeyFile]) -> anyhow::Result<()> {
 
     // Write the CA certificate last: its presence marks the set as complete.
     for file in keys.iter().filter(|file| file.name != "ca.crt") {
-        raftsman_pki::write_private(&dir.join(&file.name), &file.content)?;
+        raftsman_pki::write_key_file(&dir.join(&file.name), &file.content)?;
     }
     for file in keys.iter().filter(|file| file.name == "ca.crt") {
         raftsman_pki::write_public(&dir.join(&file.name), &file.content)?;

@@ -205,7 +205,7 @@ impl HostCheck<'_> {
         } else if facts.has_ca_key && !self.host.roles.contains(&Role::Master) {
             self.fail(
                 "has the CA's key, which only masters may have",
-                "Delete ca.key and sa.key in its pki directory.",
+                "Delete ca.key and sa.key in its pki directory, and their targets if they are symlinks.",
             );
         }
     }

@@ -38,7 +38,8 @@ const HOST_ENTRIES: [&str; 13] = [
     STAMP_FILE,
 ];
 /// In `HOST.keys`, which keeps them apart from the data that they protect.
-const HOST_KEYS: [&str; 3] = ["disk.key", "backup.key", NODE_SECRETS_KEY_FILE];
+const HOST_KEYS: [&str; 7] =
+    ["host.key", "network-key", "ca.key", "sa.key", "disk.key", "backup.key", NODE_SECRETS_KEY_FILE];
 /// A host creates these, but others may fill them.
 const HOST_PARENTS: [&str; 2] = ["var", "manifests"];
 /// Left by an interrupted atomic write.
@@ -350,6 +351,10 @@ mod tests {
             "m1/.new-1",
             "m1.keys/disk.key.2",
             "m1.keys/backup.key.10",
+            "m1.keys/ca.key",
+            "m1.keys/sa.key",
+            "n1.keys/host.key",
+            "n1.keys/network-key",
             "n1.keys/secrets.key",
             "n1/var/log/pods/a",
             "n1/node/local-path/pvc-1/a",

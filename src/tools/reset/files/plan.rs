@@ -54,7 +54,7 @@ const KUBELET_ENTRIES: [&str; 6] =
 /// Files that a real kubelet writes into its directory, and raftsman does not.
 const KUBELET_MARKERS: [&str; 4] = ["cpu_manager_state", "memory_manager_state", "kubeadm-flags.env", "kubeconfig"];
 /// Each may also have a suffix, such as `.new`.
-const PKI_FILES: [&str; 9] = [
+const PKI_FILES: [&str; 10] = [
     RECORD_FILE,
     NODE_SECRETS_KEY_FILE,
     "ca.crt",
@@ -63,6 +63,7 @@ const PKI_FILES: [&str; 9] = [
     "host.crt",
     "host.key",
     "disk.key",
+    "network-key",
     "masters.json",
 ];
 /// Written beside the configuration by `raftsman deploy`.
@@ -212,7 +213,7 @@ impl Planner<'_> {
     /// Like [`Self::can_delete`]. Of a symlink only the link is deleted, so its target is reported.
     fn claim(&mut self, path: &Path) -> bool {
         let can_delete = self.can_delete(path);
-        if can_delete && path.is_symlink() && path.exists() {
+        if can_delete && path.is_symlink() && path.exists() && !self.plan.deleted.contains(&real_path(path)) {
             self.keep(&real_path(path), "the target of a symbolic link");
         }
         can_delete

@@ -134,8 +134,15 @@ fn the_key_of_the_backups_is_kept_and_reported_wherever_it_is() {
 #[test]
 fn keys_beside_the_data_dir_are_deleted_except_that_of_the_backups() {
     let machine = Machine::new();
-    machine.create(&["raftsman/pki/host.key", "raftsman.keys/secrets.key"]);
-    for name in ["disk.key", "backup.key"] {
+    machine.create(&[
+        "raftsman/pki/ca.crt",
+        "raftsman/node/desired/a",
+        "raftsman.keys/secrets.key",
+        "raftsman.keys/network-key",
+    ]);
+    symlink(machine.path("raftsman.keys/network-key"), machine.path("raftsman/node/network-key")).unwrap();
+    symlink(machine.path("raftsman.keys/sa.key"), machine.path("raftsman/pki/sa.key")).unwrap();
+    for name in ["host.key", "ca.key", "disk.key", "backup.key"] {
         machine.create(&[&format!("raftsman.keys/{name}")]);
         symlink(machine.path("raftsman.keys").join(name), machine.path("raftsman/pki").join(name)).unwrap();
     }
