@@ -5,6 +5,7 @@
 //! reads no clock (time is passed in). Defaults and validation belong in `resources`, and machinery that is independent
 //! of any kind in `apimachinery`.
 
+pub mod access;
 pub mod backend;
 pub mod bootstrap_token;
 pub mod certificates;

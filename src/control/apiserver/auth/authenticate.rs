@@ -78,13 +78,13 @@ impl Access {
     /// No authenticator accepts the request.
     pub(crate) async fn authenticate_request(
         &self,
-        view: View,
+        view: &View,
         certificate: &Result<UserInfo, AuthnError>,
         headers: &HeaderMap,
         path: &str,
     ) -> Result<UserInfo, AuthnError> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-        let request = AuthnRequest { certificate, headers, view: &view, now: i64::try_from(now).unwrap_or(i64::MAX) };
+        let request = AuthnRequest { certificate, headers, view, now: i64::try_from(now).unwrap_or(i64::MAX) };
 
         match self.authenticate(&request) {
             Err(AuthnError::NoCredentials) if allows_anonymous(self.anonymous.as_ref(), path) => {

@@ -26,12 +26,18 @@ pub fn check_host(view: &View, host: &HostIdentity, role: Role) -> Result<(), Re
     list.check(host, role)
 }
 
+/// `None` unless the user of a client certificate is a host.
+pub(super) fn host_of(user: &UserInfo) -> Option<HostIdentity> {
+    let issued_at = user.extra.get(ISSUED_AT).and_then(|values| values.first()?.parse().ok()).unwrap_or(0);
+
+    HostIdentity::from_subject(&user.name, &user.groups, issued_at)
+}
+
 /// The user of a client certificate without the host roles that it has lost. `None` if it has lost none.
 ///
 /// A host that is both master and node stays a node when its master is removed. The error is for one with no role left.
 pub(super) fn without_lost_roles(view: &View, user: &UserInfo) -> Option<Result<UserInfo, Rejection>> {
-    let issued_at = user.extra.get(ISSUED_AT).and_then(|values| values.first()?.parse().ok()).unwrap_or(0);
-    let host = HostIdentity::from_subject(&user.name, &user.groups, issued_at)?;
+    let host = host_of(user)?;
     let lost = host.roles.iter().filter_map(|role| Some((group_of(*role), check_host(view, &host, *role).err()?)));
     let lost: Vec<(&str, Rejection)> = lost.collect();
     let (_, rejection) = lost.first()?;

@@ -61,6 +61,7 @@ pub(super) async fn client_with_api(api: Arc<Api>, store: Arc<MemoryStore>) -> C
         nodes: Arc::new(NodeClients::plain()),
         metrics: Metrics::default(),
         feeds: Arc::default(),
+        revocations: super::revocation::Revocations::default(),
         aggregator: crate::aggregate::Aggregator::default(),
         openapi: super::openapi::OpenApi::default(),
         shutdown: CancellationToken::new(),

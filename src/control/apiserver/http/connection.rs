@@ -6,6 +6,7 @@ use super::handler::{AuthnResult, Handler};
 use super::operations;
 use super::request_memory::{self, ConnectionMemory};
 use super::response::{self, HttpResponse};
+use super::revocation::{RevocableIo, UpgradeHandle};
 use super::tls::ServerTls;
 use crate::auth::{AuthnError, CertificateError, ClientCertificates, valid_until};
 use crate::fairness::too_many_requests;
@@ -94,6 +95,7 @@ struct RequestService {
     memory: ConnectionMemory,
     /// For a request that turns the connection into a tunnel.
     reset: ResetHandle,
+    upgrade: UpgradeHandle,
     /// Delays a move of the service until this connection has closed, unless it requests that move.
     drain_token: Mutex<Option<TaskTrackerToken>>,
 }
@@ -117,9 +119,15 @@ impl Connection {
         } else {
             RetirementGuard::unguarded(stream)
         };
+
+        let upgrade = UpgradeHandle::default();
         // An HTTP/1 connection may be upgraded and passed to code that does not read while it writes, so only HTTP/2
         // writes are coalesced.
-        let stream = if is_http2 { Either::Left(CoalescingIo::new(stream)) } else { Either::Right(stream) };
+        let stream = if is_http2 {
+            Either::Left(CoalescingIo::new(stream))
+        } else {
+            Either::Right(RevocableIo::new(stream, upgrade.clone()))
+        };
 
         let activity = Arc::<Activity>::default();
         let requests = RequestService {
@@ -130,6 +138,7 @@ impl Connection {
             activity: activity.clone(),
             memory: ConnectionMemory::default(),
             reset,
+            upgrade,
             drain_token: Mutex::new(Some(drain_token)),
         };
 
@@ -265,6 +274,7 @@ impl RequestService {
 
         if request.extensions().get::<OnUpgrade>().is_some() {
             request.extensions_mut().insert(self.reset.clone());
+            request.extensions_mut().insert(self.upgrade.clone());
         }
 
         let memory = self.memory.reserve(&request);

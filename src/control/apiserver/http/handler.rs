@@ -8,10 +8,11 @@ use super::negotiate::{Format, accepted, is_pretty, preferred_binary, without_ta
 use super::operations::{self, Operations};
 use super::path::{Path, parse};
 use super::response::{self, HttpResponse};
+use super::revocation::{Revocations, UpgradeHandle};
 use super::{Params, backup, browser, dashboard, discovery, health, openapi, resources, store_status, version};
 use crate::aggregate::{Aggregator, RequestHead};
 use crate::audit;
-use crate::auth::{Attributes, AuthnError, CertificateError, UserInfo, impersonated_user};
+use crate::auth::{Attributes, AuthnError, CertificateError, RevocableCredentials, UserInfo, impersonated_user};
 use crate::backup::BackupSource;
 use crate::bootstrap::check_system_namespaces;
 use crate::dialer::ClientTunnel;
@@ -65,6 +66,7 @@ pub(crate) struct Handler {
     pub metrics: Metrics,
     pub fairness: FlowController,
     pub feeds: Arc<Feeds>,
+    pub revocations: Revocations,
     pub aggregator: Aggregator,
     pub openapi: openapi::OpenApi,
     /// Cancelled on shutdown: watches end and `/readyz` fails.
@@ -138,12 +140,15 @@ impl Handler {
         browser::extract_websocket_token(&mut parts.headers);
 
         let is_cross_site = authn.is_ok() && browser::is_cross_site(&parts);
-        let authn = if is_cross_site { Err(AuthnError::rejected(CertificateError::CrossSite)) } else { authn };
-        let authn = self
-            .api
-            .access()
-            .authenticate_request(self.api.store().view(), &authn, &parts.headers, parts.uri.path())
-            .await;
+        let certificate = if is_cross_site { Err(AuthnError::rejected(CertificateError::CrossSite)) } else { authn };
+        let view = self.api.store().view();
+        let authn = self.api.access().authenticate_request(&view, &certificate, &parts.headers, parts.uri.path()).await;
+
+        let revocable =
+            authn.as_ref().ok().and_then(|user| RevocableCredentials::of(&view, certificate.as_ref().ok(), user));
+        let upgrade = parts.extensions.remove::<UpgradeHandle>();
+        // A slow request would pin it in memory.
+        drop(view);
 
         let span = Span::current();
         if let Ok(user) = &authn {
@@ -166,6 +171,10 @@ impl Handler {
         }
         if let Some(encoding) = binary {
             response = response::reencode_error(encoding, response);
+        }
+
+        if let Some(credentials) = revocable {
+            self.revocations.guard(self.api.store(), credentials, &mut response, upgrade);
         }
 
         let handler = self.clone();

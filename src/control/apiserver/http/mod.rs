@@ -34,6 +34,7 @@ mod request_body;
 mod request_memory;
 mod resources;
 pub(crate) mod response;
+mod revocation;
 mod scale;
 mod server;
 mod slow_body;

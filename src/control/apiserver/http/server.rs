@@ -76,6 +76,7 @@ impl Server {
             metrics,
             fairness,
             feeds: Arc::default(),
+            revocations: super::revocation::Revocations::default(),
             aggregator: crate::aggregate::Aggregator::default(),
             openapi: super::openapi::OpenApi::default(),
             shutdown: CancellationToken::new(),

@@ -11,7 +11,6 @@ use super::params::Params;
 use super::render::{self, Bookmark, RenderOptions};
 use super::response::HttpResponse;
 use super::table::Columns;
-use crate::auth::MemberAccount;
 use crate::fairness::{Seat, StreamingSeat};
 use crate::read::{Cursor, Event, EventKind, Filter, SentObjects, wait_for_revision};
 use crate::shares::{self, Permit, STALL_TIMEOUT};
@@ -85,8 +84,6 @@ struct Watch {
     sender: mpsc::Sender<Bytes>,
     /// The seat, held until the initial events are queued.
     sending: Option<StreamingSeat>,
-    /// Set if the client is a member of this cluster's federation.
-    member: Option<MemberAccount>,
     /// Set if the watch counts against a tenant.
     permit: Option<Arc<Permit>>,
 }
@@ -140,7 +137,6 @@ pub(super) async fn watch(
         api,
         sender,
         sending: seat.and_then(Seat::hold_while_streaming),
-        member: MemberAccount::of(&ctx.user),
         permit: shares::current(),
     };
 
@@ -331,9 +327,6 @@ impl Watch {
     /// would pin in memory.
     fn next_batch(&mut self) -> Result<(Vec<Event>, bool), Status> {
         let view = self.api.store().view();
-        if self.member.as_ref().is_some_and(|member| member.is_revoked(&view)) {
-            return Err(Status::new(401, "Unauthorized", "the member's credentials were revoked"));
-        }
         let events = self.cursor.advance(&view).map_err(|compacted| {
             Status::expired(format!("too old resource version: {} ({})", compacted.requested, compacted.floor))
         })?;

@@ -4,11 +4,10 @@
 
 use super::RBAC_PATH;
 use anyhow::ensure;
+use raftsman_api::access::ACCOUNTS_NAMESPACE;
 use raftsman_config::is_dns_label;
 use serde_json::{Value, json};
 
-/// The accounts are kept apart from the namespace that they may edit. There, a person could issue a token without an expiry.
-pub(super) const ACCOUNTS_NAMESPACE: &str = "raftsman-access";
 /// Label of a grant's RoleBinding: the person's name.
 pub(super) const PERSON_LABEL: &str = "raftsman.io/access";
 /// Annotation of a grant's RoleBinding: when its token expires.

@@ -49,7 +49,7 @@ pub(super) async fn user_with(c: &Client, name: &str, rules: Value) -> UserInfo 
     UserInfo::new(name, [])
 }
 
-async fn put(store: &dyn Store, table: &str, name: &str, record: Value) {
+pub(super) async fn put(store: &dyn Store, table: &str, name: &str, record: Value) {
     let meta = Arc::new(Meta::default());
     let body = Body::plain(record.to_string());
     let op = Op::Put { key: Key::new(&table.into(), "", name), meta, body };

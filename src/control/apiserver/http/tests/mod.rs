@@ -21,6 +21,7 @@ mod options;
 mod panics;
 mod policy;
 mod protobuf;
+mod revocation;
 mod round_trips;
 mod streams;
 mod tenants;

@@ -3,7 +3,6 @@
 use crate::auth::{MASTERS, UserInfo};
 use crate::http::client::{client, names, request, revision};
 use futures::FutureExt as _;
-use http_body_util::BodyExt as _;
 use raftsman_state::store::{Health, Store};
 use raftsman_state::{Op, Txn};
 use serde_json::json;
@@ -220,28 +219,6 @@ async fn watch_accepts_a_huge_timeout() {
     c.create_config_map("a", "x").await;
     let mut lines = c.watch(&format!("timeoutSeconds={}", i64::MAX)).await;
     lines.expect("ADDED", "a").await;
-}
-
-#[tokio::test]
-async fn a_revoked_federation_member_gets_no_further_event() {
-    let c = client().await;
-    let accounts = "/api/v1/namespaces/raftsman-member-east/serviceaccounts";
-    c.send("POST", "/api/v1/namespaces", &[], r#"{"metadata":{"name":"raftsman-member-east"}}"#).await;
-    let account = c.send("POST", accounts, &[], r#"{"metadata":{"name":"member"}}"#).await.json();
-    let mut member = UserInfo::new("system:serviceaccount:raftsman-member-east:member", [MASTERS.to_owned()]);
-    member.uid = account["metadata"]["uid"].as_str().unwrap().to_owned();
-    let from = revision(&account);
-    let path = format!("/api/v1/namespaces/default/configmaps?watch=1&timeoutSeconds=60&resourceVersion={from}");
-    let mut body = c.handler.handle(request("GET", &path, &[], ""), Ok(member)).await.into_body();
-    c.create_config_map("before", "x").await;
-    assert!(body.frame().await.unwrap().unwrap().into_data().unwrap().starts_with(br#"{"type":"ADDED""#));
-
-    // A member that joins again gets a new account of the same name.
-    c.send("DELETE", &format!("{accounts}/member"), &[], "").await;
-    c.send("POST", accounts, &[], r#"{"metadata":{"name":"member"}}"#).await;
-    c.create_config_map("after", "x").await;
-    let rest = String::from_utf8(body.collect().await.unwrap().to_bytes().to_vec()).unwrap();
-    assert!(rest.contains("were revoked") && !rest.contains("ADDED"), "{rest}");
 }
 
 #[tokio::test]

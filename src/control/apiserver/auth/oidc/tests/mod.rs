@@ -42,7 +42,7 @@ fn with(mut claims: Value, name: &str, value: impl Into<Value>) -> Value {
 async fn authenticate(access: &Access, token: &str) -> Result<UserInfo, AuthnError> {
     let value = HeaderValue::from_str(&format!("Bearer {token}")).unwrap();
     let headers = HeaderMap::from_iter([(http::header::AUTHORIZATION, value)]);
-    access.authenticate_request(View::default(), &Err(AuthnError::NoCredentials), &headers, "/api").await
+    access.authenticate_request(&View::default(), &Err(AuthnError::NoCredentials), &headers, "/api").await
 }
 
 fn access(jwt: Vec<JwtAuthenticator>) -> Access {
