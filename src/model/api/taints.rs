@@ -2,10 +2,22 @@
 //!
 //! Mirrors Kubernetes' `staging/src/k8s.io/api/core/v1/toleration.go`.
 
-use k8s_openapi::api::core::v1::{Taint, Toleration};
+use k8s_openapi::api::core::v1::{Node, Taint, Toleration};
 
 /// On a tainted Node with waiting pods: how long leaders have watched them tolerate its taints, as JSON.
 pub const WATCHED_ANNOTATION: &str = "raftsman.io/tolerated-time";
+
+/// Taint with which an administrator asserts that a node is down and its pods have stopped (KEP-2268).
+pub const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
+
+/// Whether the node is not ready and an administrator has asserted that its machine is off.
+pub fn is_out_of_service(node: &Node) -> bool {
+    let taints = node.spec.as_ref().and_then(|spec| spec.taints.as_deref()).unwrap_or_default();
+    let conditions = node.status.as_ref().and_then(|status| status.conditions.as_deref()).unwrap_or_default();
+    let is_ready = conditions.iter().any(|condition| condition.type_ == "Ready" && condition.status == "True");
+
+    !is_ready && taints.iter().any(|taint| taint.key == OUT_OF_SERVICE)
+}
 
 /// Whether a toleration covers a taint, as upstream's `ToleratesTaint`. The operators `Lt` and `Gt` are alpha and off
 /// by default there, and match nothing.

@@ -9,6 +9,7 @@ use crate::local_path::DirectoryError;
 use crate::nfs::NfsError;
 use nix::errno::Errno;
 use raftsman_api::faults::DISK_ANNOTATION;
+use raftsman_api::taints::OUT_OF_SERVICE;
 use raftsman_node_objects::pod::{DownwardError, ExpansionTooLong};
 use raftsman_runtime::interface::RuntimeError;
 use raftsman_util::panic_guard::Panicked;
@@ -173,12 +174,12 @@ pub enum NotReady {
     HeldByOrphan { namespace: String, name: String },
     #[error(
         "the volume is ReadWriteOnce, and the orphaned pod with UID {uid} still uses it on node {node}; end that pod with \
-         `raftsman orphans remove-pod`, or delete the Node if its machine is off"
+         `raftsman orphans remove-pod`, or, if its machine is off, run `kubectl taint node {node} {OUT_OF_SERVICE}=:NoExecute`"
     )]
     HeldOnNode { node: String, uid: String },
     #[error(
-        "the volume is ReadWriteOnce, and node {node} has not reported its orphaned pods since the restore; start it, or \
-         delete the Node if its machine is off"
+        "the volume is ReadWriteOnce, and node {node} has not reported its orphaned pods since the restore; start it, or, \
+         if its machine is off, run `kubectl taint node {node} {OUT_OF_SERVICE}=:NoExecute`"
     )]
     OrphansUnknown { node: String },
     #[error("waiting for the removed pod with UID {uid} to stop, because it still uses this ReadWriteOnce volume")]

@@ -8,12 +8,14 @@
 //!
 //! For network volumes, each node lists its orphans' markers on its Node, which all other nodes receive. After a restore,
 //! a first mount also waits until every node has reported again, because until then any of them may have an orphan.
+//! Neither applies to a node that an administrator has declared out of service.
 
 use crate::{NotReady, VolumeError, VolumeHost};
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use parking_lot::RwLock;
 use raftsman_api::fencing::may_be_remote;
 use raftsman_api::orphans::{HeldVolumes, ordered_removals};
+use raftsman_api::taints::is_out_of_service;
 use raftsman_node_host::pod_volume_dir;
 use raftsman_node_objects::cache::ObjectCache;
 use sha2::{Digest as _, Sha256};
@@ -68,7 +70,7 @@ pub(crate) fn acquire(
 /// Checks that no node has, or may have, an orphan on this storage. This node's own report is as good as any other's.
 fn check_reports(digest: &str, cache: &ObjectCache) -> Result<(), NotReady> {
     for (name, node) in cache.nodes() {
-        let Some(mut held) = HeldVolumes::from_node(node) else { continue };
+        let Some(mut held) = HeldVolumes::from_node(node).filter(|_| !is_out_of_service(node)) else { continue };
 
         if let Some(uid) = held.volumes.remove(digest) {
             return Err(NotReady::HeldOnNode { node: name.clone(), uid });
@@ -101,8 +103,15 @@ impl VolumeHost {
         let removed = cache.node(node).map(|node| ordered_removals(node)).unwrap_or_default();
         let removed = removed.into_iter().filter(|uid| !uid.contains('/'));
         let kept = cache.freshness.orphaned_pods.iter().filter_map(|name| cache.pod(name)?.metadata.uid.as_deref());
-        let orphans: BTreeSet<String> = kept.chain(removed).map(str::to_owned).collect();
+        let mut orphans: BTreeSet<String> = kept.chain(removed).map(str::to_owned).collect();
+
+        // After a restart of the agent, a later order may have dropped such an orphan. The last report still has it.
+        let reported = cache.node(node).and_then(|node| HeldVolumes::from_node(node)).unwrap_or_default();
+        let is_cached = |uid: &str| cache.pods().any(|(_, pod)| pod.metadata.uid.as_deref() == Some(uid));
+        let dropped: Vec<String> =
+            reported.volumes.into_values().filter(|uid| !uid.contains('/') && !is_cached(uid)).collect();
         drop(cache);
+        orphans.extend(dropped.into_iter().filter(|uid| may_run(self, uid, &pods_dir.join(uid))));
 
         let mut held = HeldVolumes { epoch, ..HeldVolumes::default() };
         for uid in orphans {
@@ -155,12 +164,15 @@ fn check_holder(host: &VolumeHost, uid: &str, pod_dir: &Path, cache: &ObjectCach
             Err(NotReady::HeldByOrphan { namespace: name.0.clone(), name: name.1.clone() })
         }
         Some(_) => Ok(()),
-        None if has_sandbox(pod_dir) || host.directories.pods_with_worker.lock().contains(uid) => {
-            Err(NotReady::HeldByRemovedPod { uid: uid.to_owned() })
-        }
+        None if may_run(host, uid, pod_dir) => Err(NotReady::HeldByRemovedPod { uid: uid.to_owned() }),
         // The pod never started, and was deleted while the agent was down.
         None => Ok(()),
     }
+}
+
+/// Whether a pod that has left the cache may still have containers.
+fn may_run(host: &VolumeHost, uid: &str, pod_dir: &Path) -> bool {
+    has_sandbox(pod_dir) || host.directories.pods_with_worker.lock().contains(uid)
 }
 
 /// The runtime writes both files when it creates the sandbox, and deletes `resolv.conf` when it releases the pod. An

@@ -7,6 +7,7 @@ use raftsman_api::backend::{HOST_ADDRESSES_ANNOTATION, REACHABILITY_ANNOTATION};
 use raftsman_api::load_balancer::ANNOUNCER_ANNOTATION;
 use raftsman_api::nat::{NAT_ANNOTATION, PRIVATE_NETWORK_LABEL};
 use raftsman_api::orphans::HOLDS_ANNOTATION;
+use raftsman_api::taints::OUT_OF_SERVICE;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
@@ -18,9 +19,11 @@ enum Keep {
     Items(&'static Keep),
     /// Of a list of conditions, only `Ready`, without its timestamps and message.
     ReadyCondition,
+    /// Of a list of taints, only those with this key.
+    Taints(&'static str),
 }
 
-use Keep::{All, Fields, Items, ReadyCondition};
+use Keep::{All, Fields, Items, ReadyCondition, Taints};
 
 const NODE_LABELS: Keep = Fields(&[("topology.kubernetes.io/zone", All), (PRIVATE_NETWORK_LABEL, All)]);
 const NODE_ANNOTATIONS: Keep = Fields(&[
@@ -38,7 +41,7 @@ const NODE_STATUS: Keep = Fields(&[
 ]);
 const NODE: Keep = Fields(&[
     ("metadata", Fields(&[("name", All), ("labels", NODE_LABELS), ("annotations", NODE_ANNOTATIONS)])),
-    ("spec", Fields(&[("podCIDR", All), ("podCIDRs", All)])),
+    ("spec", Fields(&[("podCIDR", All), ("podCIDRs", All), ("taints", Taints(OUT_OF_SERVICE))])),
     ("status", NODE_STATUS),
 ]);
 
@@ -112,6 +115,11 @@ fn write(keep: &Keep, json: &str, out: &mut Vec<u8>) -> serde_json::Result<()> {
             let ready: Vec<_> =
                 ready.map(|ready| serde_json::json!({ "type": "Ready", "status": ready.status })).collect();
             serde_json::to_writer(&mut *out, &ready)?;
+        }
+        Taints(key) => {
+            let mut taints: Vec<serde_json::Value> = serde_json::from_str(json)?;
+            taints.retain(|taint| taint.get("key").is_some_and(|own| own == *key));
+            serde_json::to_writer(&mut *out, &taints)?;
         }
     }
 

@@ -285,13 +285,14 @@ fn projection_keeps_only_what_agents_read() {
         serde_json::from_slice::<Value>(&project(resource, object.to_string().as_bytes())).unwrap()
     };
 
+    let out_of_service = json!({ "key": "node.kubernetes.io/out-of-service", "effect": "NoExecute" });
     let kept = json!({
         "metadata": {
             "name": "n1",
             "labels": { "topology.kubernetes.io/zone": "a", "raftsman.io/private-network": "office" },
             "annotations": { "raftsman.io/network": "x", "raftsman.io/behind-nat": "203.0.113.1" },
         },
-        "spec": { "podCIDR": "10.244.1.0/24", "podCIDRs": null },
+        "spec": { "podCIDR": "10.244.1.0/24", "podCIDRs": null, "taints": [out_of_service] },
         "status": {
             "addresses": [{ "type": "InternalIP", "address": "10.0.0.1" }],
             "conditions": [{ "type": "Ready", "status": "True" }],
@@ -302,6 +303,7 @@ fn projection_keeps_only_what_agents_read() {
     let mut node = kept.clone();
     node["metadata"]["resourceVersion"] = json!("7");
     node["metadata"]["labels"]["team"] = json!("a");
+    node["spec"]["taints"] = json!([{ "key": "gpu", "effect": "NoSchedule" }, out_of_service]);
     node["status"]["conditions"] = json!([
         { "type": "DiskPressure", "status": "False" },
         { "type": "Ready", "status": "True", "lastHeartbeatTime": "2026-01-01T00:00:00Z" },

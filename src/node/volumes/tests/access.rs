@@ -324,6 +324,18 @@ fn no_pod_starts_on_a_network_volume_that_an_orphan_may_hold_on_another_node() {
     assert!(start(&network).unwrap_err().contains("node n1 has not reported"));
     assert_eq!(start(&local), Ok(()));
 
+    let taint = |ready: &str| {
+        let metadata = json!({"name": "n1", "annotations": {HOLDS_ANNOTATION: r#"{"epoch": 0}"#}});
+        let spec = json!({"taints": [{"key": "node.kubernetes.io/out-of-service", "effect": "NoExecute"}]});
+        let status = json!({"conditions": [{"type": "Ready", "status": ready}]});
+        put(&second, "nodes", &json!({"metadata": metadata, "spec": spec, "status": status}));
+    };
+    taint("Unknown");
+    assert_eq!(start(&network), Ok(()));
+    taint("True");
+    let command = "`kubectl taint node n1 node.kubernetes.io/out-of-service=:NoExecute`";
+    assert!(start(&network).unwrap_err().contains(command), "the node runs, whatever its taint says");
+
     let orphan = ("ns".to_owned(), "orphan".to_owned());
     first.write().freshness.epoch = Some(7);
     first.write().freshness.orphaned_pods.insert(orphan.clone());
@@ -335,6 +347,13 @@ fn no_pod_starts_on_a_network_volume_that_an_orphan_may_hold_on_another_node() {
     first.write().freshness.orphaned_pods.clear();
     first.write().delete("pods", &orphan);
     put(&first, "nodes", &json!({"metadata": {"name": "n1", "annotations": {REMOVE_PODS_ANNOTATION: "u"}}}));
+    report();
+    assert!(start(&network).unwrap_err().contains("still uses it on node n1"));
+
+    // A later order has dropped it, and only the node's last report names it.
+    host.directories.pods_with_worker.lock().insert("u".to_owned());
+    let last_report = host.find_holds(&first, "n1", &first_pods).unwrap().unwrap().annotation();
+    put(&first, "nodes", &json!({"metadata": {"name": "n1", "annotations": {HOLDS_ANNOTATION: last_report}}}));
     report();
     assert!(start(&network).unwrap_err().contains("still uses it on node n1"));
 
