@@ -1,6 +1,7 @@
 //! The rules that no NetworkPolicy can change: pods stay off the tunnels' ports, and tenants stay off the hosts'
 //! services and within their share of connections and DNS. The table exists only while there is a tunnel or a tenant.
 
+mod limits;
 mod render;
 mod table;
 
@@ -99,6 +100,20 @@ impl Guard {
         }
 
         self.sync()
+    }
+
+    /// Checks that the kernel enforces every limit on an attached pod that is about to start.
+    pub fn require_limits(&mut self, uid: &str) -> Result<(), NetworkError> {
+        if self.attached.get(uid).is_none_or(|pod| pod.tenant.is_none()) {
+            return Ok(());
+        }
+
+        if self.table.probe_limits().map_err(|error| NetworkError::kernel("probe the limits of tenants", error))? {
+            self.applied = None;
+            self.sync()?;
+        }
+
+        Ok(self.table.limits().require()?)
     }
 
     pub fn detach(&mut self, uid: &str) -> Result<(), NetworkError> {

@@ -1,6 +1,7 @@
 //! The guard table in the kernel: updated incrementally, and rebuilt if that fails.
 
-use super::render::{CONNECTION_LIMIT, Desired, Layout, RATE_LIMIT};
+use super::limits::LimitSupport;
+use super::render::{Desired, Layout};
 use crate::interface::{IpFamily, NetworkError};
 use crate::nft::{Attrs, Expr, Family, NftError, NftSocket, Op};
 use std::collections::BTreeMap;
@@ -12,13 +13,16 @@ pub struct GuardTable {
     name: String,
     socket: NftSocket,
     installed: BTreeMap<IpFamily, Layout>,
-    /// The limits that the kernel lacks. `None` until the first tenant needs them.
-    unsupported: Option<Vec<Expr>>,
+    limits: LimitSupport,
 }
 
 impl GuardTable {
     pub fn new(name: String, socket: NftSocket) -> Self {
-        Self { name, socket, installed: BTreeMap::new(), unsupported: None }
+        Self { name, socket, installed: BTreeMap::new(), limits: LimitSupport::default() }
+    }
+
+    pub fn limits(&self) -> &LimitSupport {
+        &self.limits
     }
 
     /// Whether the kernel's table has a rule for this interface, which only those of tenants' pods have.
@@ -57,10 +61,14 @@ impl GuardTable {
     }
 
     fn install(&mut self, family: IpFamily, desired: &Desired) -> Result<(), NftError> {
-        if self.unsupported.is_none() && !desired.interfaces.is_empty() {
-            self.unsupported = Some(self.probe_limits()?);
+        if !self.limits.is_probed() && !desired.interfaces.is_empty() {
+            self.probe_limits()?;
+
+            if let Err(error) = self.limits.require() {
+                tracing::error!(%error, "running pods of tenants lack a limit, and new ones do not start");
+            }
         }
-        let layout = Layout::new(desired, family, self.unsupported.as_deref().unwrap_or_default());
+        let layout = Layout::new(desired, family, self.limits.unsupported());
 
         let changes = self.installed.remove(&family).map(|old| layout.changes_from(&old));
         let is_updated = changes.is_some_and(|ops| self.socket.commit(family.into(), &self.name, &ops).is_ok());
@@ -82,12 +90,11 @@ impl GuardTable {
         }
     }
 
-    /// Returns the limits that the kernel lacks.
-    fn probe_limits(&mut self) -> Result<Vec<Expr>, NftError> {
+    /// Returns whether the limits that the kernel supports have changed.
+    pub fn probe_limits(&mut self) -> Result<bool, NftError> {
         let table = format!("{}-probe", self.name);
-        let mut unsupported = Vec::new();
 
-        for limit in [RATE_LIMIT, CONNECTION_LIMIT] {
+        self.limits.probe(|limit: &Expr| {
             let ops = [
                 Op::AddTable,
                 Op::AddChain { name: "probe".to_owned(), base: None },
@@ -96,15 +103,9 @@ impl GuardTable {
             ];
 
             match self.socket.commit(Family::Ip, &table, &ops) {
-                Err(error) if matches!(error.errno(), Some(libc::ENOENT | libc::EOPNOTSUPP)) => {
-                    let module = format!("nft_{}", limit.name());
-                    tracing::warn!(module, "a limit on tenants is not enforced; install the kernel module and restart");
-                    unsupported.push(limit);
-                }
-                result => result?,
+                Err(error) if matches!(error.errno(), Some(libc::ENOENT | libc::EOPNOTSUPP)) => Ok(false),
+                result => result.map(|()| true),
             }
-        }
-
-        Ok(unsupported)
+        })
     }
 }

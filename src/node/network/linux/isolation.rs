@@ -79,11 +79,15 @@ impl LinuxNetwork {
         self.with_policies(move |tables| tables.attach(&uid, &ips)).await
     }
 
-    /// Like [`Self::isolate`], for a pod that has no interface yet, and so no connections of its own.
+    /// Like [`Self::isolate`], for a pod that has no interface yet, and so no connections of its own. Unlike a running
+    /// pod, it is refused if one of its limits cannot be enforced.
     pub(super) async fn isolate_new(&self, uid: &str, ips: &[IpAddr]) -> Result<(), NetworkError> {
         self.isolate(uid, ips).await?;
+
+        let uid = uid.to_owned();
         let ips = ips.to_vec();
-        self.with_policies(move |tables| tables.delete_inherited_flows(&ips)).await
+        self.with_policies(move |tables| tables.require_limits(&uid).and_then(|()| tables.delete_inherited_flows(&ips)))
+            .await
     }
 
     /// Removes the pod's addresses from the policy tables.

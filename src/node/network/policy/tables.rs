@@ -47,6 +47,14 @@ impl PolicyTables {
         })
     }
 
+    /// See [`Guard::require_limits`].
+    pub fn require_limits(&mut self, uid: &str) -> Result<(), NetworkError> {
+        self.ordinary.guard.require_limits(uid)?;
+        self.with_owned(|owned| owned.tables.guard.require_limits(uid));
+
+        Ok(())
+    }
+
     /// Deletes the conntrack entries that earlier pods left at a new pod's addresses.
     pub fn delete_inherited_flows(&mut self, ips: &[IpAddr]) -> Result<(), NetworkError> {
         self.ordinary.for_each_family(|table| table.delete_inherited_flows(ips))

@@ -14,7 +14,7 @@ mod parent;
 
 pub(crate) use console::deny_console;
 pub(crate) use freezer::Freezer;
-pub(crate) use huge_pages::limit_huge_pages;
+pub(crate) use huge_pages::{POOLS_DIR, limit_huge_pages, require_huge_page_limits};
 pub(crate) use limits::PodLimits;
 pub(crate) use mounts::{Controller, Hierarchies, cgroup_path};
 pub(crate) use parent::{limit_node, node_usage};

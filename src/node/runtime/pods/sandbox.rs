@@ -96,6 +96,9 @@ fn prepare(inner: &Inner, spec: &PodSpec, paths: &PodPaths) -> Result<(), Runtim
             "hostUsers: false cannot be combined with hostNetwork, hostPID or hostIPC".to_owned(),
         ));
     }
+    cgroup::require_huge_page_limits(&inner.hierarchies, cgroup::POOLS_DIR.as_ref())
+        .map_err(io_error(format!("pod {}/{}", spec.namespace, spec.name)))?;
+
     let mut record = PodRecord { spec: spec.clone(), address: None, second_address: None, first_id: None };
     ensure_resources(inner, &record, paths)?;
     limit_huge_pages(inner, spec)?;

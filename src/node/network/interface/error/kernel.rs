@@ -71,6 +71,10 @@ pub enum MissingFeature {
     /// An expression that the Service rules use.
     #[error("this kernel has no complete nf_tables: {}", load_modules(expression_modules(*.family), .cause))]
     NftablesExpression { family: IpFamily, cause: NftError },
+    #[error(
+        "this kernel cannot limit a tenant's connections: install {modules}, or boot a kernel that has these modules"
+    )]
+    TenantLimits { modules: String },
     #[error("this kernel has no veth interfaces: load the module veth, or boot a kernel with CONFIG_VETH")]
     Veth,
     #[error("this kernel has no VXLAN: load the module vxlan, or {}", USE_TUNNEL)]

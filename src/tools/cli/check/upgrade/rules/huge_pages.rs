@@ -16,6 +16,8 @@ pub(super) const RULE: Rule = Rule { reads: &[WORKLOADS], judge };
 const PREFIX: &str = "hugepages-";
 
 const REQUEST: &str = "Add `hugepages-SIZE` to the `resources.limits` of each container that uses huge pages.";
+const ENABLE_CONTROLLER: &str =
+    "Check that the node has the `hugetlb` cgroup controller, as a v1 controller on a hybrid host.";
 const MAKE_ROOM: &str = "Move pods to other nodes, lower their memory requests, or shrink the pools.";
 const UNRESERVE: &str = "Subtract the pools from `kubelet.systemReserved`, if you added them there.";
 
@@ -58,8 +60,10 @@ fn judge_node(node: &Value, pods: &[Value]) -> Vec<Problem> {
     let requested = requested.fold(0, |total: i64, amount| total.saturating_add(amount.value()));
 
     let size = Quantity::from_bytes(pools);
-    let mut problems =
-        vec![Problem::unknown(format!("its pods can use its {size} of huge pages only on request"), REQUEST)];
+    let mut problems = vec![
+        Problem::unknown(format!("its pods can use its {size} of huge pages only on request"), REQUEST),
+        Problem::unknown("it starts no new pod unless it can limit huge pages", ENABLE_CONTROLLER),
+    ];
 
     if reserved >= pools {
         let text = format!("its reserved memory may include its {size} of huge pages, which would then count twice");

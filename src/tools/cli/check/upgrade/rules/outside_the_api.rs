@@ -7,7 +7,7 @@ use crate::check::upgrade::snapshot::Snapshot;
 pub(super) const RULE: Rule = Rule { reads: &[], judge };
 
 /// The subject, what changes for it, and the remedy.
-const CHANGES: [(&str, &str, &str); 10] = [
+const CHANGES: [(&str, &str, &str); 11] = [
     (
         "clients' scripts",
         "the items of a list have no `kind` and `apiVersion`, also for a request without `User-Agent`",
@@ -40,6 +40,11 @@ const CHANGES: [(&str, &str, &str); 10] = [
         "log filters",
         "the targets raftsman_proxy, raftsman_controller and raftsman_registry are renamed",
         "Write raftsman_gateway, raftsman_reconciler and raftsman_resources in RAFTSMAN_LOG.",
+    ),
+    (
+        "nodes' kernels",
+        "a tenant's new pods do not start without the modules nft_limit and nft_connlimit",
+        "Install both on every node that runs tenants' pods.",
     ),
     (
         "images",
