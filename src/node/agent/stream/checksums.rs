@@ -13,6 +13,8 @@ use std::collections::HashMap;
 /// The file's directory. No master sends this resource, so release 0.2.0 deletes it after a rollback.
 const CHECKSUMS: &str = "raftsman.io/checksums";
 const NODES: &str = "nodes";
+const SECRETS: &str = "secrets";
+const CONFIG_MAPS: &str = "configmaps";
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Sums {
@@ -20,12 +22,15 @@ struct Sums {
     revocations: u64,
     /// Of the Nodes' names. Their content changes too often for a synced write.
     nodes: u64,
+    /// Of the names of Secrets and ConfigMaps. A pod would start without an optional one.
+    #[serde(default)]
+    references: u64,
 }
 
 #[derive(Default)]
 pub(super) struct Checksums {
     /// By resource and name.
-    hashes: HashMap<(String, String), u64>,
+    hashes: HashMap<(String, Name), u64>,
     current: Sums,
     stored: Option<Sums>,
 }
@@ -42,15 +47,15 @@ impl Checksums {
         self.remove(resource, name);
         let Some(sum) = self.current.of(resource) else { return };
 
-        let content = if resource == NODES { &[][..] } else { json };
-        let hash = hash(&[resource.as_bytes(), name.1.as_bytes(), content]);
+        let content = if matches!(resource, REVOCATIONS | MEMBER_RECORDS) { json } else { &[][..] };
+        let hash = hash(&[resource.as_bytes(), name.0.as_bytes(), name.1.as_bytes(), content]);
         *sum = sum.wrapping_add(hash);
-        self.hashes.insert((resource.to_owned(), name.1.clone()), hash);
+        self.hashes.insert((resource.to_owned(), name.clone()), hash);
     }
 
     pub(super) fn remove(&mut self, resource: &str, name: &Name) {
         if let Some(sum) = self.current.of(resource)
-            && let Some(hash) = self.hashes.remove(&(resource.to_owned(), name.1.clone()))
+            && let Some(hash) = self.hashes.remove(&(resource.to_owned(), name.clone()))
         {
             *sum = sum.wrapping_sub(hash);
         }
@@ -61,6 +66,7 @@ impl Checksums {
         Losses {
             revocations: self.stored.is_none_or(|stored| stored.revocations != self.current.revocations),
             nodes: self.stored.is_none_or(|stored| stored.nodes != self.current.nodes),
+            references: self.stored.is_none_or(|stored| stored.references != self.current.references),
         }
     }
 
@@ -79,6 +85,7 @@ impl Sums {
         match resource {
             REVOCATIONS | MEMBER_RECORDS => Some(&mut self.revocations),
             NODES => Some(&mut self.nodes),
+            SECRETS | CONFIG_MAPS => Some(&mut self.references),
             _ => None,
         }
     }

@@ -1,7 +1,7 @@
 //! What the node's disk has lost of the cached objects. Until a master sends them again, their absence allows nothing.
 
 use super::references::mounted_objects;
-use super::{Change, Name, ObjectCache, is_tenant_pod};
+use super::{Change, Name, ObjectCache, SECRETS, is_tenant_pod};
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_config::Role;
 use raftsman_pki::{HostIdentity, Rejection};
@@ -11,6 +11,8 @@ use raftsman_pki::{HostIdentity, Rejection};
 pub struct Losses {
     pub revocations: bool,
     pub nodes: bool,
+    /// Secrets and ConfigMaps.
+    pub references: bool,
 }
 
 /// Why the node rejects another host's certificate.
@@ -50,16 +52,24 @@ impl ObjectCache {
         Ok(self.revocations.check(host, role)?)
     }
 
-    /// Describes a Secret or ConfigMap of the pod that exists, but that the node cannot read. The pod must wait for it even
+    /// Describes a Secret or ConfigMap of the pod that the node cannot read, or may have lost. The pod must wait for it even
     /// if it is optional, or its volume would be emptied and its containers would start without it.
     pub fn unreadable_reference(&self, pod: &Pod) -> Option<String> {
-        if self.unreadable.is_empty() {
+        if self.unreadable.is_empty() && !self.losses.references {
             return None;
         }
 
         let namespace = pod.metadata.namespace.clone().unwrap_or_default();
-        let (resource, name) = mounted_objects(pod.spec.as_ref()?)
-            .find(|(resource, name)| self.unreadable.contains(&(*resource, (namespace.clone(), (*name).to_owned()))))?;
+        let (resource, name) = mounted_objects(pod.spec.as_ref()?).find(|(resource, name)| {
+            let name = (namespace.clone(), (*name).to_owned());
+            let is_cached = if *resource == SECRETS {
+                self.secrets.contains_key(&name)
+            } else {
+                self.config_maps.contains_key(&name)
+            };
+
+            (self.losses.references && !is_cached) || self.unreadable.contains(&(*resource, name))
+        })?;
 
         Some(format!("{} {name:?}", resource.trim_end_matches('s')))
     }

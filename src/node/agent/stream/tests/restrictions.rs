@@ -209,6 +209,40 @@ async fn an_optional_secret_that_cannot_be_decrypted_is_not_absent() {
 }
 
 #[tokio::test]
+async fn an_optional_object_whose_file_is_lost_is_not_absent() {
+    let volumes = json!([
+        {"name": "s", "secret": {"secretName": "s", "optional": true}},
+        {"name": "c", "configMap": {"name": "c", "optional": true}},
+        {"name": "none", "configMap": {"name": "none", "optional": true}},
+    ]);
+    let metadata = json!({"namespace": "ns", "name": "web", "uid": "web"});
+    let all = vec![
+        object("pods", "ns", "web", json!({"metadata": metadata, "spec": {"containers": [], "volumes": volumes}})),
+        object("secrets", "ns", "s", json!({"metadata": {"name": "s"}})),
+        object("configmaps", "ns", "c", json!({"metadata": {"name": "c"}})),
+    ];
+    let awaited = |objects: &RwLock<ObjectCache>| {
+        let objects = objects.read();
+        objects.pods().find_map(|(_, pod)| objects.unreadable_reference(pod))
+    };
+
+    for (file, expected) in [("secrets/ns/s", r#"secret "s""#), ("configmaps/ns/c", r#"configmap "c""#)] {
+        let dir = tempfile::tempdir().unwrap();
+        let (mut desired, ..) = open(dir.path());
+        full_sync(&mut desired, 0, 50, all.clone());
+        desired.flush().await;
+        assert_eq!(awaited(&open(dir.path()).1), None, "an intact cache needs no master");
+
+        fs::remove_file(dir.path().join(file)).unwrap();
+        let (mut desired, objects, _events) = open(dir.path());
+        assert_eq!(awaited(&objects).as_deref(), Some(expected));
+
+        full_sync(&mut desired, 0, 60, all.clone());
+        assert_eq!(awaited(&objects), None);
+    }
+}
+
+#[tokio::test]
 async fn a_torn_or_lost_policy_opens_nothing() {
     let tear: fn(&Path) = |path| fs::write(path, "").unwrap();
     let lose: fn(&Path) = |path| fs::remove_file(path).unwrap();
