@@ -1,8 +1,8 @@
-//! Decides whether a Gateway is served on the shared address, on its own, or on both.
+//! Decides whether a Gateway is served on the shared address or on its own.
 //!
-//! A Gateway that asks for its own address is never served on the shared one, which may be more public. One that only
-//! needs its own, for a listener that the shared address cannot serve, keeps its other listeners on both, so that adding
-//! a listener does not break DNS records.
+//! It is never served on both: the shared address may be more public, and the Gateway's status would not list it. Nor does
+//! a new listener, which may come from another namespace's ListenerSet, take the others off the shared address. That would
+//! break their DNS records, and leave their hosts there to other namespaces.
 
 use crate::plan::cache::{NamespacedName, Settings};
 use crate::plan::gateway::infrastructure::CopiedMetadata;
@@ -13,6 +13,7 @@ use crate::plan::status::{Address, Problem};
 use crate::plan::table::ListenerId;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use raftsman_api::load_balancer::POOL_ANNOTATION;
+use serde_json::Value;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
@@ -39,7 +40,7 @@ enum Mode {
     Shared,
     /// Only the Gateway's own address.
     Dedicated,
-    /// The shared address, and its own if a listener needs that.
+    /// Its own address if a listener needs that, unless it is already published on the shared one.
     Automatic,
 }
 
@@ -61,33 +62,26 @@ pub fn place(
         Err(problem) => return Placement { pending: Some(problem), ..Placement::default() },
     };
 
-    let mut needs_own = false;
-    let mut uses_shared = false;
-    for state in listeners.iter_mut().filter(|state| state.needs_port()) {
-        if mode != Mode::Dedicated && state.fits_shared_address(settings) {
-            state.sockets.push(ListenerId::from(state.listener.port));
-            uses_shared = true;
-        } else if mode == Mode::Shared {
-            let message = format!(
-                "this listener needs an address of its own, but spec.addresses or {MODE_ANNOTATION} selects the shared one"
-            );
-            state.rejection.get_or_insert(("PortUnavailable", message));
-        } else {
-            needs_own = true;
+    let fits_shared: Vec<bool> =
+        listeners.iter().filter(|state| state.needs_port()).map(|state| state.fits_shared_address(settings)).collect();
+    let needs_own = match mode {
+        Mode::Shared => false,
+        Mode::Dedicated => !fits_shared.is_empty(),
+        Mode::Automatic => {
+            fits_shared.contains(&false) && !(fits_shared.contains(&true) && is_published(gateway, &shared))
         }
-    }
+    };
 
-    let fallback = if uses_shared { shared } else { Vec::new() };
     if !needs_own {
+        let uses_shared = fits_shared.contains(&true);
         if uses_shared || mode == Mode::Shared {
             services.release(gateway);
         }
+        place_on_shared_address(listeners, mode, settings);
+
+        let addresses = if uses_shared { shared } else { Vec::new() };
         let pending = ("AddressNotAssigned", "the proxy's Service has no address yet".to_owned());
-        return Placement {
-            pending: fallback.is_empty().then_some(pending),
-            addresses: fallback,
-            ..Placement::default()
-        };
+        return Placement { pending: addresses.is_empty().then_some(pending), addresses, ..Placement::default() };
     }
 
     let copied = CopiedMetadata::new(class, gateway);
@@ -113,9 +107,36 @@ pub fn place(
             }
             Placement { addresses: own.addresses, selects_pool, copied, ..Placement::default() }
         }
-        Err(problem) => {
-            Placement { addresses: fallback, rejection: None, pending: Some(problem), selects_pool, copied }
+        Err(problem) => Placement { pending: Some(problem), selects_pool, copied, ..Placement::default() },
+    }
+}
+
+/// Whether the Gateway's status lists one of `addresses`.
+fn is_published(gateway: &Gateway, addresses: &[Address]) -> bool {
+    let published = gateway.status.get("addresses").and_then(Value::as_array).into_iter().flatten();
+    let mut values = published.filter_map(|address| address.get("value")?.as_str());
+
+    values.any(|value| addresses.iter().any(|(Address::Ip(known) | Address::Hostname(known))| known == value))
+}
+
+/// Rejects the listeners that the shared address cannot serve.
+fn place_on_shared_address(listeners: &mut [ListenerState<'_>], mode: Mode, settings: &Settings) {
+    for state in listeners.iter_mut().filter(|state| state.needs_port()) {
+        if state.fits_shared_address(settings) {
+            state.sockets.push(ListenerId::from(state.listener.port));
+            continue;
         }
+
+        let reason = if mode == Mode::Shared {
+            format!("spec.addresses or {MODE_ANNOTATION} selects the shared one")
+        } else {
+            format!(
+                "the Gateway is on the shared one; to move all its listeners, annotate it {MODE_ANNOTATION}: dedicated"
+            )
+        };
+        state
+            .rejection
+            .get_or_insert(("PortUnavailable", format!("this listener needs an address of its own, but {reason}")));
     }
 }
 
@@ -129,7 +150,7 @@ fn grant_ports(
     for state in listeners.iter_mut().filter(|state| state.needs_port()) {
         if ports.contains(&state.port()) || services.grant_port(gateway) {
             ports.insert(state.port());
-        } else if state.sockets.is_empty() {
+        } else {
             state.rejection.get_or_insert(("PortUnavailable", port_limit_message()));
         }
     }

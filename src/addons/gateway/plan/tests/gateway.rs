@@ -310,6 +310,7 @@ spec:
   - {{ name: admin, port: 443, protocol: HTTPS, hostname: admin.com, tls: {{ certificateRefs: [{{ name: x }}], {listener_tls} }} }}
   - {{ name: any, port: 443, protocol: HTTPS, tls: {{ certificateRefs: [{{ name: x }}] }} }}
   - {{ name: http, port: 80, protocol: HTTP }}
+status: {{ addresses: [{{ value: 192.0.2.1 }}] }}
 ---
 "
         );

@@ -70,25 +70,50 @@ fn created(plan: &Plan) -> Value {
 }
 
 #[test]
-fn another_port_adds_an_address_and_keeps_the_shared_one() {
+fn gateway_with_another_port_is_only_on_its_own_address() {
     let spec = gateway("", &format!("{HTTP}, {OTHER_PORT}"), "");
     let before = plan_of(&[&spec, ROUTE]);
     let service = created(&before);
     assert_eq!(before.services[0].name, NamespacedName::new("proxy", "gateway-u1"));
     assert_eq!(service["spec"]["selector"], json!({ "app": "gateway" }));
     assert_ne!(service["spec"]["ports"][0]["targetPort"], service["spec"]["ports"][1]["targetPort"]);
-    assert_eq!([lookup(&before, "x/"), gateway_condition(&before, "Programmed")], ["1", "!AddressNotAssigned"]);
+    assert_eq!([lookup(&before, "x/"), gateway_condition(&before, "Programmed")], ["", "!AddressNotAssigned"]);
     assert!(before.table.listeners.is_empty());
 
     let after = plan_of(&[&spec, ROUTE, &own_service(&[80, 8080])]);
     assert!(after.services.is_empty(), "{:?}", after.services);
     assert_eq!(
         [ListenerId::from(80), own(80), own(8080)].map(|socket| lookup_on(&after, socket, "x/")),
-        ["1", "1", "1"]
+        ["", "1", "1"]
     );
     assert_eq!(after.table.listeners.keys().copied().collect::<Vec<_>>(), [own(80), own(8080)]);
     assert_eq!(status(&after, "gateways", "gate")["addresses"], json!([{ "type": "IPAddress", "value": "192.0.2.2" }]));
     assert_eq!(gateway_condition(&after, "Programmed"), "Programmed");
+}
+
+#[test]
+fn new_listener_does_not_move_a_gateway_off_the_shared_address() {
+    let published_at = |address: &str, annotations: &str, listeners: &str| {
+        let status = format!("status: {{ addresses: [{{ type: IPAddress, value: {address} }}] }}\n---\n");
+        gateway(annotations, listeners, "").replace("---\n", &status)
+    };
+    let both = format!("{HTTP}, {OTHER_PORT}");
+
+    let plan = plan_of(&[&published_at("192.0.2.1", "", &both), ROUTE]);
+    let gate = status(&plan, "gateways", "gate");
+    assert!(plan.services.is_empty());
+    assert_eq!([lookup(&plan, "x/").as_str(), gate["addresses"][0]["value"].as_str().unwrap()], ["1", "192.0.2.1"]);
+    assert_eq!(condition(&gate["listeners"][1]["conditions"], "Accepted"), "!PortUnavailable");
+    assert!(gate.to_string().contains(DEDICATED), "{gate}");
+
+    for spec in [
+        published_at("192.0.2.1", DEDICATED, &both),
+        published_at("192.0.2.1", "", OTHER_PORT),
+        published_at("192.0.2.2", "", &both),
+    ] {
+        let plan = plan_of(&[&spec, ROUTE, &own_service(&[80, 8080])]);
+        assert_eq!([lookup(&plan, "x/"), lookup_on(&plan, own(8080), "x/")], ["", "1"], "{spec}");
+    }
 }
 
 #[test]

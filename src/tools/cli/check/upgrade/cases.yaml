@@ -190,6 +190,21 @@ cases:
     spec: { template: { spec: { containers: [*mounts] } }, volumeClaimTemplates: [{ metadata: { name: v }, spec: *block }] }
   report: ["FINDING  Pod a/p: container c has the raw block volume v", "FINDING  StatefulSet a/db: container c has the raw"]
 
+- name: Gateways on two addresses
+  objects:
+  - { kind: GatewayClass, metadata: { name: inner, annotations: { raftsman.io/gateway-address: dedicated } } }
+  - { kind: Gateway, metadata: { namespace: a, name: both, uid: u1 }, spec: { gatewayClassName: raftsman } }
+  - { kind: Gateway, metadata: { namespace: a, name: other-port, uid: u2 }, spec: { gatewayClassName: raftsman } }
+  - { kind: Gateway, metadata: { namespace: a, name: dedicated, uid: u3 }, spec: { gatewayClassName: inner } }
+  - { kind: Gateway, metadata: { namespace: a, name: shared, uid: u4 }, spec: { gatewayClassName: raftsman } }
+  - &own-address
+    kind: Service
+    metadata: { namespace: raftsman-gateway, name: gateway-u1 }
+    spec: { ports: [{ port: 80, protocol: TCP }] }
+  - { <<: *own-address, metadata: { namespace: raftsman-gateway, name: gateway-u2 }, spec: { ports: [{ port: 8080 }] } }
+  - { <<: *own-address, metadata: { namespace: raftsman-gateway, name: gateway-u3 } }
+  report: ["unknown  Gateway a/both: it is served on only one address"]
+
 - name: huge pages
   objects:
   - kind: Node
@@ -207,6 +222,7 @@ cases:
   - "FINDING  Pod a/p: container c mounts /dev/hugepages"
   - "FINDING  Node n1: its pods request 4Gi of memory, but 3Gi remain"
   - "unknown  Node n1: its pods can use its 2Gi"
+  - "unknown  Node n1: it starts no new pod unless"
   - "unknown  Node n1: its reserved memory may include"
 
 - name: supervisors in a cluster that was upgraded to 0.2.0

@@ -7,6 +7,7 @@ mod crd_nulls;
 mod early_failover;
 mod failed_reads;
 mod federation_members;
+mod gateway_addresses;
 mod gateway_hosts;
 mod gateway_rejections;
 mod gateway_role;
@@ -41,6 +42,7 @@ const ALL: &[Rule] = &[
     early_failover::RULE,
     failed_reads::RULE,
     federation_members::RULE,
+    gateway_addresses::RULE,
     gateway_hosts::RULE,
     gateway_rejections::RULE,
     gateway_role::RULE,
