@@ -28,7 +28,12 @@ class Cluster:
         self.create_fixtures()
 
     def require(self, method: str, path: str, body: Any = None) -> Any:
-        response = self.server.send(method, path, body, PATCH if method == "PATCH" else "json")
+        media_type = PATCH if method == "PATCH" else "json"
+        response = self.server.send(method, path, body, media_type)
+        # A server closes its idle connection if the other one is slow.
+        if response.code == 0:
+            response = self.server.send(method, path, body, media_type)
+
         # Controllers, which only raftsman runs, create some of the fixtures.
         if response.code not in (200, 201, 202, 409):
             raise RuntimeError(f"{method} {path} {json.dumps(body)}: {response.code} {response.body}")
