@@ -2,9 +2,10 @@
 
 use crate::resolv_conf::host_resolv_conf;
 use crate::spec::nameservers;
-use k8s_openapi::api::core::v1::ConfigMap;
+use k8s_openapi::api::core::v1::{ConfigMap, Node};
+use raftsman_api::fencing::RULES_ANNOTATION;
 use raftsman_config::{DNS_CONFIG_KEY, DNS_CONFIG_MAP, DnsConfig, NameServer, NetworkConfig};
-use raftsman_network::interface::{CacheLimits, ExternalDnsConfig};
+use raftsman_network::interface::{CacheLimits, DnsPort, ExternalDnsConfig};
 use raftsman_node_objects::cache::{Change, ObjectCache};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,6 +21,15 @@ pub struct UpstreamDns {
 /// Whether the change is to the DNS ConfigMap.
 pub fn is_dns_config(change: &Change) -> bool {
     matches!(change, Change::ConfigMap((namespace, name)) if (namespace.as_str(), name.as_str()) == DNS_CONFIG_MAP)
+}
+
+/// The resolver leaves port 53 to the host, unless a rollback is still possible or the kernel refuses the mapping, as recent
+/// ones do in a user namespace.
+pub fn port(own_node: Option<&Node>, in_user_namespace: bool) -> DnsPort {
+    let annotations = own_node.and_then(|node| node.metadata.annotations.as_ref());
+    let can_roll_back = !annotations.is_some_and(|all| all.contains_key(RULES_ANNOTATION));
+
+    if can_roll_back || in_user_namespace { DnsPort::Direct } else { DnsPort::Mapped }
 }
 
 impl UpstreamDns {
@@ -87,6 +97,16 @@ pub fn host_resolvers(text: &str) -> Vec<SocketAddr> {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn port_53_is_given_up_at_level_5_outside_a_user_namespace() {
+        let mut node = Node::default();
+        assert_eq!(port(Some(&node), false), DnsPort::Direct);
+
+        node.metadata.annotations = Some([(RULES_ANNOTATION.to_owned(), "5".to_owned())].into());
+        assert_eq!(port(Some(&node), false), DnsPort::Mapped);
+        assert_eq!(port(Some(&node), true), DnsPort::Direct);
+    }
 
     fn put_config(cache: &mut ObjectCache, text: &str) {
         let (namespace, name) = DNS_CONFIG_MAP;

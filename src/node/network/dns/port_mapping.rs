@@ -6,8 +6,7 @@
 //! keep clients with long-lived sockets on a closed port after an upgrade or a rollback.
 //!
 //! The table is [owned](crate::policy::OwnedTables), so it outlasts a reload of the firewall and a stop of the agent.
-//! It must not outlast a rollback to 0.2.0, which listens on port 53. Every holder of the owning socket therefore closes it
-//! for that release: the resolver when it execs, and a pod's supervisor when the agent subscribes.
+//! It would also outlast the start of 0.2.0, which listens on port 53, so agents use it only once no rollback is possible.
 
 use crate::dns::resolver::PORT;
 use crate::interface::{IpFamily, Protocol, octets};

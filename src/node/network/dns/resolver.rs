@@ -5,7 +5,7 @@ use crate::dns::port_mapping::LISTEN_PORT;
 use crate::dns::protocol::{ControlRequest, ResolverConfig};
 use crate::dns::table_owner;
 use crate::interface::{
-    ControlError, NetworkError, NodeNetwork, ResolverError, ServiceEntry, ServiceKey, ServiceUpdate,
+    ControlError, DnsPort, NetworkError, NodeNetwork, ResolverError, ServiceEntry, ServiceKey, ServiceUpdate,
 };
 use crate::links::Namespace;
 use raftsman_util::task;
@@ -126,8 +126,13 @@ fn resolver_config(node: &NodeNetwork) -> ResolverConfig {
         servers.retain(|server| server.ip() != node.dns_ip);
     }
 
+    let port = match node.dns_port {
+        DnsPort::Direct => PORT,
+        DnsPort::Mapped => LISTEN_PORT,
+    };
+
     ResolverConfig {
-        address: SocketAddr::new(node.dns_ip, LISTEN_PORT),
+        address: SocketAddr::new(node.dns_ip, port),
         domain: node.cluster_domain.clone(),
         ranges: node.families.iter().flat_map(|family| [family.service_cidr, family.cluster_cidr]).collect(),
         outside: external_dns,
@@ -189,6 +194,12 @@ impl ProcessSupervisor {
                 if self.client.is_some() && self.config.as_ref() == Some(&config) {
                     return Ok(());
                 }
+
+                // A process keeps the sockets that it started with.
+                if self.config.as_ref().is_some_and(|previous| previous.address != config.address) {
+                    self.client = None;
+                }
+
                 self.config = Some(config.clone());
                 ControlRequest::Names(config)
             }

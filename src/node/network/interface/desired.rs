@@ -16,9 +16,19 @@ pub struct NodeNetwork {
     pub families: Vec<FamilyNetwork>,
     /// The cluster DNS address, such as 10.96.0.10.
     pub dns_ip: IpAddr,
+    pub dns_port: DnsPort,
     /// The cluster domain, such as `cluster.local`.
     pub cluster_domain: String,
     pub external_dns: ExternalDnsConfig,
+}
+
+/// How queries to port 53 of the DNS address reach the resolver.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DnsPort {
+    /// It listens on that port, which excludes a server on all of the host's addresses.
+    Direct,
+    /// It listens on another port, behind a [port mapping](crate::dns::port_mapping).
+    Mapped,
 }
 
 /// The node's address and CIDRs in one IP family.

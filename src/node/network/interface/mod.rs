@@ -11,7 +11,7 @@ pub mod policy;
 mod vip;
 
 pub use desired::{
-    Affinity, ClusterHosts, Endpoint, FamilyNetwork, HostPort, NodeNetwork, PeerNode, PodInterface, Protocol,
+    Affinity, ClusterHosts, DnsPort, Endpoint, FamilyNetwork, HostPort, NodeNetwork, PeerNode, PodInterface, Protocol,
     ServiceEntry, ServiceKey, ServicePort, ServiceUpdate,
 };
 pub use error::{

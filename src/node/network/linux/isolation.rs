@@ -44,16 +44,17 @@ impl LinuxNetwork {
     /// Starts or updates the resolver, and directs queries to it.
     pub(super) async fn configure_resolver(&self, node: &NodeNetwork) -> Result<(), NetworkError> {
         let address = node.dns_ip;
-        let map_port = async || self.with_policies(move |tables| tables.map_dns_port(address)).await;
+        let port = node.dns_port;
+        let direct_queries = async || self.with_policies(move |tables| tables.set_dns_port(address, port)).await;
 
-        // Queries move to the new sockets, and wait there, before a resolver of 0.2.0 closes those on port 53.
+        // Queries move to the new sockets, and wait there, before the running resolver closes those on the other port.
         if self.resolver.bind(node).await? == Binding::New {
-            map_port().await?;
+            direct_queries().await?;
         }
         self.resolver.configure(node).await?;
 
         // Only now has the resolver given up an owner socket that this agent failed to inherit.
-        map_port().await
+        direct_queries().await
     }
 
     /// Updates everything that depends on the hosts. A failure of one part does not stop the others.

@@ -8,7 +8,7 @@
 
 use crate::dns::port_mapping;
 use crate::guard::Guard;
-use crate::interface::{IpFamily, NetworkError};
+use crate::interface::{DnsPort, IpFamily, NetworkError};
 use crate::nft::{BaseChain, Hook, NftSocket, Op};
 use crate::policy::tables::TableSet;
 use crate::rules::drop_spoofed_sources;
@@ -97,9 +97,15 @@ impl OwnedTables {
         Ok(())
     }
 
-    /// Maps port 53 of `address` to the resolver's.
-    pub(super) fn map_dns_port(&mut self, address: IpAddr) -> Result<(), NetworkError> {
-        let result = self.socket.commit(IpFamily::of(address).into(), &self.dns_table, &port_mapping::table(address));
+    /// Directs port 53 of `address` to the resolver's.
+    pub(super) fn set_dns_port(&mut self, address: IpAddr, port: DnsPort) -> Result<(), NetworkError> {
+        let ops = match port {
+            // Adding first lets the deletion succeed when there is no table.
+            DnsPort::Direct => vec![Op::AddTable, Op::DeleteTable],
+            DnsPort::Mapped => port_mapping::table(address),
+        };
+
+        let result = self.socket.commit(IpFamily::of(address).into(), &self.dns_table, &ops);
         result.map_err(|error| NetworkError::kernel(format!("nf_tables table {}", self.dns_table), error))
     }
 

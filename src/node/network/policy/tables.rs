@@ -3,7 +3,7 @@
 
 use crate::guard::Guard;
 use crate::interface::policy::PolicyUpdate;
-use crate::interface::{ClusterHosts, IpFamily, NetworkError};
+use crate::interface::{ClusterHosts, DnsPort, IpFamily, NetworkError};
 use crate::nft::NftSocket;
 use crate::policy::OwnedTables;
 use crate::policy::table::PolicyTable;
@@ -57,9 +57,9 @@ impl PolicyTables {
         self.with_both(|tables| tables.for_each_family(|table| table.detach(uid)).and(tables.guard.detach(uid)))
     }
 
-    /// Maps port 53 of `address` to the resolver's. It is here because the owned tables share one socket.
-    pub fn map_dns_port(&mut self, address: IpAddr) -> Result<(), NetworkError> {
-        self.owned.map_dns_port(address)
+    /// Directs port 53 of `address` to the resolver's. It is here because the owned tables share one socket.
+    pub fn set_dns_port(&mut self, address: IpAddr, port: DnsPort) -> Result<(), NetworkError> {
+        self.owned.set_dns_port(address, port)
     }
 
     /// The addresses of tenants' pods, each with its namespace.

@@ -88,6 +88,7 @@ mod tests {
         NodeNetwork {
             families: vec![family("10.89.0.21", "10.244.1.0/24", "10.244.0.0/16", "10.96.0.0/16")],
             dns_ip: "10.96.0.10".parse().unwrap(),
+            dns_port: crate::interface::DnsPort::Mapped,
             cluster_domain: "cluster.local".to_owned(),
             external_dns: ExternalDnsConfig::default(),
         }

@@ -5,7 +5,7 @@ use crate::lab::{Lab, Netns, OUTSIDE, external_dns_config, run_optional_tool, se
 use hickory_proto::rr::RecordType;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use raftsman_network::interface::Network;
+use raftsman_network::interface::{DnsPort, Network, NodeNetwork};
 use raftsman_network::{LinuxConfig, LinuxNetwork};
 use std::net::{TcpListener, UdpSocket};
 use std::path::PathBuf;
@@ -61,6 +61,23 @@ async fn the_host_may_run_a_name_server_on_all_its_addresses() {
 
     host.netns.run(|| run_optional_tool("nft", &["flush", "ruleset"]));
     assert_eq!(lookup(&b.netns), ["10.96.1.2"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_resolver_moves_between_its_ports_with_its_records() {
+    let lab = Lab::new(1).await;
+    let a = lab.pod(0, "a").await;
+    lab.serve(&[service("web", "10.96.1.2", &[])]).await;
+
+    let host = &lab.hosts[0];
+    for dns_port in [DnsPort::Direct, DnsPort::Mapped] {
+        host.network.configure(&NodeNetwork { dns_port, ..host.node() }).await.unwrap();
+
+        assert_eq!(lookup(&a.netns), ["10.96.1.2"], "{dns_port:?}");
+        assert_eq!(addresses(&query_tcp(&a.netns, WEB, RecordType::A)), ["10.96.1.2"], "{dns_port:?}");
+        let is_free = host.netns.run(|| UdpSocket::bind("0.0.0.0:53").is_ok());
+        assert_eq!(is_free, dns_port == DnsPort::Mapped);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

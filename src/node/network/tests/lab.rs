@@ -138,6 +138,7 @@ impl Host {
         NodeNetwork {
             families,
             dns_ip: "10.96.0.10".parse().unwrap(),
+            dns_port: raftsman_network::interface::DnsPort::Mapped,
             cluster_domain: "cluster.local".to_owned(),
             external_dns: external_dns_config(&["10.89.0.1:53"]),
         }

@@ -124,6 +124,7 @@ pub(super) mod tests {
         let node = NodeNetwork {
             families: families.to_vec(),
             dns_ip: "10.96.0.10".parse().unwrap(),
+            dns_port: crate::interface::DnsPort::Mapped,
             cluster_domain: "cluster.local".to_owned(),
             external_dns: ExternalDnsConfig::default(),
         };
