@@ -72,6 +72,8 @@ def intended_reason(key: str, expected: Object, actual: Object, scenario: Scenar
         return "the status has the fields of 1.36 and containerd 2"
     if theirs is None and re.fullmatch(FURTHER_STATUS, key):
         return "the status has the signal that ended a container, and the resources of a waiting one"
+    if theirs is None and key.startswith("status.conditions.raftsman.io/Protected."):
+        return "a condition says whether a pod with a claim would fail over"
     if is_state_of_removed_instance(key, expected):
         return "a container that has ended keeps its last state"
     has_unready_failure = expected["status.phase"] == "Failed" and expected.get("status.conditions.Ready.reason") == "ContainersNotReady"
