@@ -138,11 +138,11 @@ impl Handler {
         browser::extract_websocket_token(&mut parts.headers);
 
         let is_cross_site = authn.is_ok() && browser::is_cross_site(&parts);
-        let authn = if is_cross_site { Err(AuthnError::rejected(CertificateError::CrossSite)) } else { authn };
+        let certificate = if is_cross_site { Err(AuthnError::rejected(CertificateError::CrossSite)) } else { authn };
         let authn = self
             .api
             .access()
-            .authenticate_request(self.api.store().view(), &authn, &parts.headers, parts.uri.path())
+            .authenticate_request(self.api.store().view(), &certificate, &parts.headers, parts.uri.path())
             .await;
 
         let span = Span::current();
@@ -157,7 +157,7 @@ impl Handler {
 
         let method = parts.method.clone();
         let uri = parts.uri.clone();
-        let routing = self.route(Request::from_parts(parts, request_body), authn);
+        let routing = self.route(Request::from_parts(parts, request_body), authn, &certificate);
         let routing = panic_guard::try_catch_async(audit::with_record(record.as_ref(), routing));
         let mut response = routing.await.unwrap_or_else(|panic| self.panic_response(&method, &uri, &panic));
 
@@ -185,7 +185,12 @@ impl Handler {
         if is_head { without_body(response) } else { response }
     }
 
-    async fn route<B>(self: &Arc<Self>, request: Request<B>, authn: AuthnResult) -> HttpResponse
+    async fn route<B>(
+        self: &Arc<Self>,
+        request: Request<B>,
+        authn: AuthnResult,
+        certificate: &AuthnResult,
+    ) -> HttpResponse
     where
         B: HttpBody<Data = Bytes> + Send + 'static,
         B::Error: Into<Box<dyn Error + Send + Sync>>,
@@ -234,7 +239,7 @@ impl Handler {
         }
 
         if let Path::Operation(path) = path {
-            return operations::handle(self, path, &params, authn, request).await;
+            return operations::handle(self, path, &params, authn, certificate, request).await;
         }
 
         let user = match self.effective_user(&request, authn) {

@@ -3,7 +3,7 @@
 
 use super::handler::{AuthnResult, Handler};
 use super::logs;
-use super::operation_watch::OperationWatch;
+use super::operation_watch::{Credentials, OperationWatch};
 use super::params::Params;
 use super::path::{Path, parse};
 use super::request_body::{self, BodyLimits};
@@ -85,6 +85,7 @@ pub(super) async fn handle<B>(
     path: Vec<String>,
     params: &Params,
     authn: AuthnResult,
+    certificate: &AuthnResult,
     request: Request<B>,
 ) -> HttpResponse
 where
@@ -108,8 +109,10 @@ where
         return response;
     }
 
-    let response = match dispatch(handler, path, params, authn, request).await {
-        Ok(((200, value), Some(followed))) => followed.into_response(handler, value),
+    let response = match dispatch(handler, path, params, authn, certificate, request).await {
+        Ok(((200, value), Some(followed))) => {
+            followed.into_response(handler, value).unwrap_or_else(|status| response::error_response(&status))
+        }
         Ok(((code, value), _)) => response::json(code, &value),
         Err(status) => response::error_response(&status),
     };
@@ -128,12 +131,30 @@ fn verb_name(verb: &str) -> &'static str {
     }
 }
 
+/// # Errors
+/// 403 if the user may not request the operation at `path`.
+pub(super) fn authorize(
+    handler: &Handler,
+    user: &UserInfo,
+    method: &Method,
+    path: &str,
+    segments: &[&str],
+) -> Result<(), Status> {
+    if !user.is_anonymous() && handler.operations.filters_by_user(segments) {
+        return Ok(());
+    }
+
+    let verb = method.as_str().to_lowercase();
+    handler.authorize(user, &Attributes { verb, path: path.to_owned(), ..Attributes::default() })
+}
+
 /// Authorizes and executes the operation. Returns its result and, for `watch=true`, the state needed to watch it.
 async fn dispatch<B>(
     handler: &Handler,
     path: Vec<String>,
     params: &Params,
     authn: AuthnResult,
+    certificate: &AuthnResult,
     request: Request<B>,
 ) -> Result<((u16, Value), Option<OperationWatch>), Status>
 where
@@ -151,11 +172,7 @@ where
     let bounds = match &user {
         Some(user) => {
             seat = Some(handler.acquire_seat(user, &head).await.1?);
-            let verb = head.method.as_str().to_lowercase();
-            let path = head.uri.path().to_owned();
-            if user.is_anonymous() || !handler.operations.filters_by_user(&segments) {
-                handler.authorize(user, &Attributes { verb, path, ..Attributes::default() })?;
-            }
+            authorize(handler, user, &head.method, head.uri.path(), &segments)?;
             BodyLimits::USER
         }
         None => {
@@ -182,7 +199,14 @@ where
 
     let operation = Operation { method, path, user, bearer, body };
     let is_watch = params.flag("watch")? == Some(true);
-    let followed = if is_watch { OperationWatch::new(handler, &operation) } else { None };
+    let followed = match &operation.user {
+        Some(user) if is_watch && operation.method == Method::GET => {
+            let credentials =
+                Credentials { certificate: certificate.clone(), headers: head.headers, path: request_path.clone() };
+            Some(OperationWatch::new(handler, &operation, user, credentials, params)?)
+        }
+        _ => None,
+    };
     let result = handler.operations.execute(operation).await?;
     drop((permit, seat));
 

@@ -113,10 +113,7 @@ pub(super) async fn watch(
     let initial_events = params.flag("sendInitialEvents")?;
     let start = start(&api, params, initial_events).await?;
 
-    let timeout = match params.number("timeoutSeconds")? {
-        Some(seconds) if seconds > 0 => Duration::from_secs(seconds.unsigned_abs()).min(MAX_TIMEOUT),
-        _ => MIN_DEFAULT_TIMEOUT + Duration::from_secs(rand::random_range(0..MIN_DEFAULT_TIMEOUT.as_secs())),
-    };
+    let timeout = lifetime(params)?;
     let options = Options {
         bookmarks: params.flag("allowWatchBookmarks")?.unwrap_or(false),
         initial_end: initial_events == Some(true),
@@ -161,6 +158,18 @@ pub(super) async fn watch(
         }
         Some(socket) => socket.send(events, encoding.is_binary()),
         None => streaming(events, encoding),
+    })
+}
+
+/// How long a watch lasts.
+///
+/// # Errors
+///
+/// 400 for a malformed `timeoutSeconds`.
+pub(super) fn lifetime(params: &super::Params) -> Result<Duration, Status> {
+    Ok(match params.number("timeoutSeconds")? {
+        Some(seconds) if seconds > 0 => Duration::from_secs(seconds.unsigned_abs()).min(MAX_TIMEOUT),
+        _ => MIN_DEFAULT_TIMEOUT + Duration::from_secs(rand::random_range(0..MIN_DEFAULT_TIMEOUT.as_secs())),
     })
 }
 

@@ -36,6 +36,11 @@ fn home_namespace(user: &UserInfo) -> Option<&str> {
     Some(user.name.strip_prefix("system:serviceaccount:")?.split_once(':')?.0)
 }
 
+/// The space in the name keeps these accounts apart from the tenants'.
+fn user_account(user: &UserInfo) -> String {
+    home_namespace(user).map_or_else(|| format!("user {}", user.name), |home| format!("namespace {home}"))
+}
+
 impl Shares {
     /// Counts a request against its tenant, if it has one. It must be authorized, or anybody could use up a tenant's share.
     ///
@@ -65,12 +70,26 @@ impl Shares {
     /// # Errors
     /// 429 if the user is at its limit.
     pub(crate) fn admit_slow_body(&self, user: &UserInfo) -> Result<Arc<Permit>, Status> {
-        // The space keeps these accounts apart from the tenants'.
-        let sender =
-            home_namespace(user).map_or_else(|| format!("user {}", user.name), |home| format!("namespace {home}"));
+        let sender = user_account(user);
 
         self.admit(&sender, RequestKind::Write).map_err(|_| Status {
             message: format!("{sender} is sending too many slow request bodies; send fewer at a time"),
+            ..too_many_requests(1)
+        })
+    }
+
+    /// Counts a watch of an operation against its tenant, or else against its user: every user may watch the problems.
+    ///
+    /// # Errors
+    /// 429 if the tenant or the user is at its limit.
+    pub(crate) fn admit_operation_watch(&self, view: &View, user: &UserInfo) -> Result<Arc<Permit>, Status> {
+        if let Some(tenant) = home_namespace(user).filter(|home| is_tenant(view, home)) {
+            return self.admit(tenant, RequestKind::Watch);
+        }
+
+        let watcher = user_account(user);
+        self.admit(&watcher, RequestKind::Watch).map_err(|_| Status {
+            message: format!("{watcher} has too many watches under /raftsman/v1/ on this master; end some"),
             ..too_many_requests(1)
         })
     }

@@ -16,6 +16,7 @@ mod logs;
 mod metrics;
 mod node;
 mod node_proxy;
+mod operation_watch;
 mod operations;
 mod options;
 mod panics;
