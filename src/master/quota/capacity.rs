@@ -18,6 +18,9 @@ const SMALL_OBJECT: u64 = 4 << 10;
 pub(crate) struct Capacity {
     pub(crate) quota: u64,
     pub(crate) disk_low: bool,
+    /// The master needs or has released its reserve. 0.2.0 neither writes nor reads this.
+    #[serde(default)]
+    pub(crate) disk_full: bool,
 }
 
 fn key(member: u64) -> Key {
@@ -49,6 +52,8 @@ pub struct Usage {
     pub quota_bytes: u64,
     /// Names of the masters whose disks are low.
     pub low_disks: Vec<String>,
+    /// Names of the masters that need or have released their reserve.
+    pub full_disks: Vec<String>,
     /// The voters with enough disk space are not a majority. A minority with low disks may fail without an outage, and
     /// must not cause one.
     pub out_of_disk: bool,
@@ -70,18 +75,17 @@ impl Usage {
         let out_of_disk = low > 0 && 2 * low >= voters.len();
 
         let largest = voters.iter().map(|capacity| capacity.map_or(u64::MAX, |capacity| capacity.quota)).max();
-        let is_low = |id| Capacity::read(view, id).is_some_and(|capacity| capacity.disk_low);
+        let names_with = |flag: fn(Capacity) -> bool| -> Vec<String> {
+            let flagged = members.all.iter().filter(|member| Capacity::read(view, member.id).is_some_and(flag));
+            flagged.map(|member| member.name.clone()).collect()
+        };
         let used_bytes = view.object_bytes();
 
         Self {
             used_bytes,
             quota_bytes,
-            low_disks: members
-                .all
-                .iter()
-                .filter(|member| is_low(member.id))
-                .map(|member| member.name.clone())
-                .collect(),
+            low_disks: names_with(|capacity| capacity.disk_low),
+            full_disks: names_with(|capacity| capacity.disk_full),
             out_of_disk,
             full: out_of_disk || used_bytes + SMALL_OBJECT > quota_bytes,
             history_limit: largest.unwrap_or(u64::MAX).min(2 * MAX_HISTORY),

@@ -40,6 +40,8 @@ pub struct Monitor {
 #[derive(Default)]
 struct DiskState {
     low: AtomicBool,
+    /// See [`Reserve::is_disk_full`].
+    full: AtomicBool,
     /// Space should be reclaimed, and a snapshot fits.
     reclaim: watch::Sender<bool>,
     defragmenting: AtomicBool,
@@ -100,9 +102,12 @@ impl Monitor {
                 disk.reclaim.send_replace(reclaim);
 
                 let reserve = Arc::clone(&reserve);
-                if let Ok(reserved) =
-                    tokio::task::spawn_blocking(move || reserve.lock().maintain(space.data, space.free)).await
-                {
+                let maintain = move || {
+                    let mut reserve = reserve.lock();
+                    (reserve.maintain(space.data, space.free), reserve.is_disk_full(space.data, space.free))
+                };
+                if let Ok((reserved, is_full)) = tokio::task::spawn_blocking(maintain).await {
+                    disk.full.store(is_full, Ordering::Relaxed);
                     if let (Err(error), false) = (&reserved, reserve_failed) {
                         tracing::warn!(%error, "cannot allocate or release the store's reserve");
                     }
@@ -138,7 +143,11 @@ impl Monitor {
         loop {
             let ready = self.store.health().borrow().ready;
             if ready {
-                let own = Capacity { quota: self.limits.quota, disk_low: disk.low.load(Ordering::Relaxed) };
+                let own = Capacity {
+                    quota: self.limits.quota,
+                    disk_low: disk.low.load(Ordering::Relaxed),
+                    disk_full: disk.full.load(Ordering::Relaxed),
+                };
                 if let Some(txn) = own.publish(&self.store.view(), self.member)
                     && let Err(error) = self.store.propose(txn).await
                 {

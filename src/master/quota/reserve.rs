@@ -16,6 +16,7 @@ const PROBE_BYTES: u64 = MIB;
 /// Enough for the files that RocksDB creates when it opens and flushes, a snapshot, and a few segments of the log.
 const RESERVED_INODES: u64 = 128;
 const NEEDED_INODES: u64 = 32;
+const INODES_FOR_ALLOCATION: u64 = 2 * RESERVED_INODES;
 const PROBE_INODES: u64 = 8;
 
 /// The kernel has no notification for free space.
@@ -108,6 +109,22 @@ impl Reserve {
         self.allocate_inodes()
     }
 
+    /// Whether the disk is full: it needs the reserve, or has had no room for it since its release. Blocks.
+    pub(crate) fn is_disk_full(&self, data: u64, free: u64) -> bool {
+        let has_no_room = self.held_bytes() == 0 && !self.fits(self.limits.reserve(data), data, free);
+        let lacks_bytes = free < self.limits.segment_floor() || has_no_room;
+
+        let needed_inodes = if self.holds_inodes(1) { NEEDED_INODES } else { INODES_FOR_ALLOCATION };
+        let lacks_inodes = free_inodes(&self.directory).is_some_and(|free| free < needed_inodes);
+
+        lacks_bytes || lacks_inodes || self.is_probing()
+    }
+
+    /// Whether `bytes` can be set aside without taking from the disk's headroom.
+    fn fits(&self, bytes: u64, data: u64, free: u64) -> bool {
+        free >= bytes + self.limits.headroom(data) / 4 * 5
+    }
+
     /// Takes the next step towards a release, if fewer than `needed` bytes or too few inodes are free.
     fn release(&mut self, free: u64, needed: u64) -> io::Result<()> {
         let now = Instant::now();
@@ -158,7 +175,7 @@ impl Reserve {
         for number in 0..self.limits.reserved_segments() {
             let path = directory.join(number.to_string());
             let is_reserved = fs::metadata(&path).is_ok_and(|metadata| metadata.len() == size);
-            if is_reserved || free < size + self.limits.headroom(data) / 4 * 5 {
+            if is_reserved || !self.fits(size, data, free) {
                 continue;
             }
 
@@ -179,7 +196,7 @@ impl Reserve {
         let size = self.held_bytes();
         let wanted = self.limits.reserve(data);
         let too_large = size > 2 * wanted || size > self.limits.reserve(u64::MAX);
-        let can_grow = size < wanted && free >= wanted - size + self.limits.headroom(data) / 4 * 5;
+        let can_grow = size < wanted && self.fits(wanted - size, data, free);
         if !too_large && !can_grow {
             return Ok(());
         }
@@ -192,7 +209,7 @@ impl Reserve {
     }
 
     fn allocate_inodes(&self) -> io::Result<()> {
-        let has_room = || free_inodes(&self.directory).is_some_and(|free| free >= 2 * RESERVED_INODES);
+        let has_room = || free_inodes(&self.directory).is_some_and(|free| free >= INODES_FOR_ALLOCATION);
         if self.holds_inodes(RESERVED_INODES) || !has_room() {
             return Ok(());
         }
@@ -230,6 +247,17 @@ mod tests {
         assert_eq!(maintain(reserve, MIB, 15 * MIB).await, 0, "released space must stay free");
 
         assert_eq!(maintain(reserve, MIB, 100 * MIB).await, 16);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_disk_is_full_until_it_has_room_for_the_reserve_again() {
+        let directory = tempfile::tempdir().unwrap();
+        let reserve = &mut Reserve::new(directory.path(), Limits::new(128 * MIB, u64::MAX, None));
+
+        for (free, is_full) in [(100, false), (10, false), (0, true), (1, true), (17, true), (40, true), (100, false)] {
+            maintain(reserve, MIB, free * MIB).await;
+            assert_eq!(reserve.is_disk_full(MIB, free * MIB), is_full, "{free} MiB");
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -15,8 +15,7 @@ const CA_NOTICE_DAYS: i64 = 365;
 const QUOTA_NOTICE_PERCENT: i64 = 80;
 /// Entries are on their way all the time, so a smaller lag means nothing.
 const MAX_LAG: i64 = 200;
-/// A master whose disk fills up releases its reserve, so a full disk can still have this much.
-const RESERVE_BYTES: i64 = 256 << 20;
+/// For a master that can no longer store that its disk is full.
 const MIN_FREE_BYTES: i64 = 16 << 20;
 const DISK_NOTICE_PERCENT: i64 = 5;
 
@@ -35,7 +34,7 @@ pub fn judge(survey: &Survey, observer: &Observer<'_>) -> Vec<Problem> {
     let mut problems: Vec<Problem> = leadership(&survey.members, observer).into_iter().collect();
     for member in members {
         problems.extend(availability(member, observer));
-        problems.extend(disk(member, survey.members.list("store.lowDisks")));
+        problems.extend(disk(member, survey.members.at("store")));
         problems.extend(overdue_backups(member));
         problems.extend(held_level(member, members, observer.cluster_level.into()));
 
@@ -111,14 +110,16 @@ fn availability(member: &Value, observer: &Observer<'_>) -> Option<Problem> {
     Some(found.next(host_log(name)))
 }
 
-fn disk(member: &Value, low_disks: &[Value]) -> Option<Problem> {
+fn disk(member: &Value, usage: &Value) -> Option<Problem> {
     let total = member.int("diskTotal").filter(|total| *total > 0)?;
     let free = member.int("diskFree")?;
 
-    // The released reserve alone can take a small disk out of `low_disks`.
-    let is_low = low_disks.contains(member.at("name")) || free.saturating_mul(100) / total < DISK_NOTICE_PERCENT;
+    // The space that a released reserve has freed does not make a disk less full.
+    let is_full = usage.list("fullDisks").contains(member.at("name")) || free < MIN_FREE_BYTES;
+    let is_low =
+        usage.list("lowDisks").contains(member.at("name")) || free.saturating_mul(100) / total < DISK_NOTICE_PERCENT;
 
-    let found = if free < MIN_FREE_BYTES || is_low && free < RESERVE_BYTES {
+    let found = if is_full {
         problem("DiskFull", master(member), "the store's disk is full")
     } else if is_low {
         problem("DiskNearlyFull", master(member), "the store's disk is nearly full").notice()

@@ -43,7 +43,7 @@ impl Fixture {
         let mut members = Members::default();
         for (id, (quota, disk_low)) in (1..).zip(capacities.iter().copied()) {
             members.all.push(MemberInfo { id, name: format!("m{id}"), address: String::new(), voter: true });
-            if let Some(txn) = (Capacity { quota, disk_low }).publish(&self.store.view(), id) {
+            if let Some(txn) = (Capacity { quota, disk_low, disk_full: false }).publish(&self.store.view(), id) {
                 self.store.propose(txn).await.unwrap();
             }
         }
