@@ -7,7 +7,7 @@ use crate::check::upgrade::snapshot::Snapshot;
 pub(super) const RULE: Rule = Rule { reads: &[], judge };
 
 /// The subject, what changes for it, and the remedy.
-const CHANGES: [(&str, &str, &str); 10] = [
+const CHANGES: [(&str, &str, &str); 12] = [
     (
         "clients' scripts",
         "the items of a list have no `kind` and `apiVersion`, also for a request without `User-Agent`",
@@ -24,6 +24,16 @@ const CHANGES: [(&str, &str, &str); 10] = [
         "clients' scripts",
         "`raftsman chaos` exits with 3 if a fault that was named never ran",
         "Give the run more time with --for, or do not name that fault.",
+    ),
+    (
+        "clients' scripts",
+        "`raftsman status` also exits with 1 for a node's problem, and in its JSON `problems` replaces `hostConflicts` and the nodes' `orphans` and `warnings`",
+        "Read `problems`, and use the CLI of 0.2.0 until a master is upgraded.",
+    ),
+    (
+        "alert routes",
+        "the new alerts.yaml has RaftsmanClusterProblem and RaftsmanClusterNotice in place of the rules for quorum, store, backups and certificates",
+        "Load it after the upgrade, and route by `severity`. The old file still works.",
     ),
     ("proxy settings", "ALL_PROXY is not read", "Set HTTPS_PROXY and HTTP_PROXY."),
     (
