@@ -2,6 +2,7 @@
 
 use parking_lot::Mutex;
 use raftsman_api::problems::Problem;
+use raftsman_state::View;
 use raftsman_util::metrics::Registry;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,6 +17,13 @@ const MAX_PROBLEMS: usize = 200;
 pub trait WarningSource: Send + Sync {
     /// One line for each current problem.
     fn warnings(&self) -> Vec<String>;
+}
+
+/// What the leader knows of the nodes beyond their objects.
+pub trait NodeContact: Send + Sync {
+    /// The nodes that count as ready, but have sent no heartbeat since this master began to lead in `term`, or since it was
+    /// last cut off. Each is either heard soon, or marked as unreachable when its grace period ends.
+    fn unconfirmed_nodes(&self, term: u64, view: &View) -> Vec<String>;
 }
 
 /// Shared between the leader tasks and status reporting.

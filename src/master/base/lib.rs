@@ -19,6 +19,6 @@ pub use cluster_identity::ClusterIdentity;
 pub use disk_keys::DiskKeys;
 pub use identity::Identity;
 pub use key_link::write_key_file;
-pub use leader_status::{ControllersRunning, LeaderStatus, WarningSource};
+pub use leader_status::{ControllersRunning, LeaderStatus, NodeContact, WarningSource};
 pub use peers::{Peers, host_of};
 pub use request::parse_body;

@@ -2,6 +2,7 @@
 
 use crate::Surveyor;
 use crate::alerts::{self, Alerting};
+use crate::rules::SHORT_GRACE;
 use crate::rules::masters::{self, Observer};
 use crate::snapshot::{Entry, Right, Snapshot};
 use crate::tracker::{self, Tracker};
@@ -33,7 +34,12 @@ const QUORUM_TIMEOUT: Duration = Duration::from_secs(1);
 const SHARED_SNAPSHOT_AGE: Duration = Duration::from_secs(2);
 /// Metrics call an older snapshot unknown.
 const MAX_SNAPSHOT_AGE: Duration = Duration::from_secs(30);
+/// A master whose state no quorum has confirmed for this long has been paused or stalled.
+const MAX_CONFIRMATION_AGE: Duration = Duration::from_secs(10);
 const MAX_LISTED: usize = 500;
+
+/// Names no node, because every user gets it.
+const UNCONFIRMED_NODES: &str = "the leader has not yet confirmed that all nodes are alive";
 
 const MEMBERS_PATH: &str = "/raftsman/v1/members";
 /// A user who may list all of these sees the problems of all workloads.
@@ -51,8 +57,8 @@ const WORKLOAD_RESOURCES: [&str; 8] = [
 /// This master's view of what is wrong.
 ///
 /// A snapshot is current if a quorum confirmed this master's state while it was taken. Otherwise it is marked as
-/// unknown, and has the problems of objects as they were when that last happened. Nothing here fails: what cannot be
-/// found out is unknown.
+/// unknown, and has the problems of objects as they were when that last happened. It is also unknown while a new leader has
+/// not heard from all nodes. Nothing here fails: what cannot be found out is unknown.
 pub struct ProblemMonitor {
     master: String,
     api: Arc<Api>,
@@ -62,6 +68,8 @@ pub struct ProblemMonitor {
     history: tokio::sync::Mutex<History>,
     /// With the time at which its refresh began.
     latest: Mutex<Option<(Instant, Arc<Snapshot>)>>,
+    /// When the last refresh ended, if it had a quorum.
+    confirmed: Mutex<Option<Instant>>,
 }
 
 #[derive(Default)]
@@ -90,6 +98,7 @@ impl ProblemMonitor {
             tracker: Arc::default(),
             history: tokio::sync::Mutex::default(),
             latest: Mutex::default(),
+            confirmed: Mutex::default(),
         }
     }
 
@@ -119,13 +128,21 @@ impl ProblemMonitor {
             let changed = tables::changed(&**store, &resources, &store.view());
 
             // The first view must be a current one, which only a refresh can tell.
-            let synced =
-                self.with_tracker(|tracker, view| tracker.is_loaded().then(|| tracker.sync(view, Timestamp::now())));
+            let time = self.change_time(Timestamp::now());
+            let synced = self.with_tracker(move |tracker, view| tracker.is_loaded().then(|| tracker.sync(view, time)));
             if let Err(panicked) = synced.await {
                 panicked.record("problem-tracker", "judging objects");
             }
             changed.await;
         }
+    }
+
+    /// When a change that this master sees `now` took place. What it catches up with after it was cut off or paused may have
+    /// any age, and a grace period that began only now would give an all-clear that the other masters do not.
+    fn change_time(&self, now: Timestamp) -> Timestamp {
+        let is_following = self.confirmed.lock().is_some_and(|at| at.elapsed() < MAX_CONFIRMATION_AGE);
+
+        if is_following { now } else { now.checked_sub(SHORT_GRACE).unwrap_or(now) }
     }
 
     async fn refresh_periodically(&self, situation: &watch::Sender<Arc<alerts::Situation>>) {
@@ -180,9 +197,17 @@ impl ProblemMonitor {
     }
 
     async fn refresh(&self, history: &mut History) -> Snapshot {
-        let (no_quorum, survey) = tokio::join!(self.check_quorum(), self.surveyor.survey());
+        let (mut no_quorum, survey) = tokio::join!(self.check_quorum(), self.surveyor.survey());
+
+        // The leader stops reporting a silent node once it has marked it, so this master needs that write.
+        if no_quorum.is_none() && survey.revision() > self.api.store().view().revision() {
+            no_quorum = self.check_quorum().await;
+        }
+
+        let has_quorum = no_quorum.is_none();
+        let is_settling = !survey.confirms_nodes();
         let now = Timestamp::now();
-        if no_quorum.is_none() {
+        if has_quorum {
             history.last_current = Some(now);
         }
 
@@ -196,8 +221,9 @@ impl ProblemMonitor {
 
         // Time stands still for stale objects. Those from before a restart can have any age, and are left out.
         if let Some(time) = history.last_current {
+            let change_time = self.change_time(now).min(time);
             let judge = move |tracker: &mut Tracker, view: &View| {
-                tracker.sync(view, time);
+                tracker.sync(view, change_time);
                 tracker.entries(view, time)
             };
             match self.with_tracker(judge).await {
@@ -211,7 +237,13 @@ impl ProblemMonitor {
             }
         }
 
-        let unknown = reason.map(|reason| Unknown { reason: plain(&reason), since: history.last_current.map(Time) });
+        *self.confirmed.lock() = has_quorum.then(Instant::now);
+
+        let since = history.last_current.map(Time);
+        let unknown = match reason {
+            Some(reason) => Some(Unknown { reason: plain(&reason), settling: false, since }),
+            None => is_settling.then(|| Unknown { reason: UNCONFIRMED_NODES.to_owned(), settling: true, since }),
+        };
         Snapshot { time: now, unknown, entries }
     }
 
@@ -297,7 +329,8 @@ impl ProblemMonitor {
         let help = "Entries in this master's list of problems, which `raftsman status` shows.";
         registry.const_gauges("raftsman_problems", help, ["reason", "severity", "scope"], counts);
 
-        let is_unknown = snapshot.is_none_or(|snapshot| snapshot.unknown.is_some());
+        // Alert rules ignore a stale master's problems. All masters settle at once, which would resolve every alert.
+        let is_unknown = snapshot.is_none_or(|snapshot| snapshot.is_stale());
         let help = "1 while this master's list of problems may be stale, as without a quorum.";
         registry.const_gauge("raftsman_problems_unknown", help, u64::from(is_unknown));
 

@@ -52,6 +52,11 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
+    /// Whether listed problems may have ended, and any may be missing. Unconfirmed nodes are listed, so they do not count.
+    pub fn is_stale(&self) -> bool {
+        self.unknown.as_ref().is_some_and(|unknown| !unknown.settling)
+    }
+
     pub fn all_problems(&self) -> Vec<Problem> {
         self.problems(|_| true)
     }

@@ -1,6 +1,7 @@
 //! Asks the masters how they are.
 
-use raftsman_api::problems::Problem;
+use raftsman_api::problems::{NODE_UNCONFIRMED, Problem};
+use raftsman_apimachinery::value::At as _;
 use raftsman_master_admin::{CaRotation, MemberStatus, MemberSurvey};
 use serde_json::Value;
 use std::sync::Arc;
@@ -19,6 +20,24 @@ pub struct Survey {
     pub task_problems: Vec<Problem>,
     /// Advice on an unfinished rotation or a recent extension of the CA.
     pub ca_notice: Option<String>,
+}
+
+impl Survey {
+    /// Whether the leader has responded as such, and has heard from every node that counts as ready.
+    pub(crate) fn confirms_nodes(&self) -> bool {
+        let report = &self.members;
+        let is_leader = |member: &Value| {
+            member.at("id") == report.at("leader") && member.at("term") == report.at("term") && !member.has("error")
+        };
+
+        report.list("members").iter().any(is_leader)
+            && self.task_problems.iter().all(|problem| problem.reason != NODE_UNCONFIRMED)
+    }
+
+    /// The newest revision that a master has applied.
+    pub(crate) fn revision(&self) -> u64 {
+        self.members.list("members").iter().filter_map(|member| member.at("revision").as_u64()).max().unwrap_or(0)
+    }
 }
 
 #[async_trait::async_trait]

@@ -4,7 +4,7 @@ use crate::rules::masters::{self, Observer};
 use crate::snapshot::{Right, Snapshot};
 use crate::tracker::Tracker;
 use crate::{ProblemMonitor, Survey, Surveyor};
-use raftsman_api::problems::{FULL_DISK_ANNOTATION, Problem, State};
+use raftsman_api::problems::{FULL_DISK_ANNOTATION, NODE_UNCONFIRMED, ObjectRef, Problem, Scope, State};
 use raftsman_apimachinery::time::format_seconds;
 use raftsman_apimachinery::value::set;
 use raftsman_apiserver::ApiConfig;
@@ -329,7 +329,7 @@ fn each_report_of_the_masters_has_its_reason_and_severity() {
         ("/members/0", "controllersDown", json!(true), "problem ControllersDown/Master//m1"),
         ("/members/1", "lag", json!(201), "notice MasterBehind/Master//m2"),
         ("/members/1", "diskFree", json!(0), "problem DiskFull/Master//m2"),
-        ("/members/1", "diskFree", json!(24 << 20), "problem DiskFull/Master//m2"),
+        ("/store", "fullDisks", json!(["m2"]), "problem DiskFull/Master//m2"),
         ("/members/1", "diskFree", json!(1 << 30), "notice DiskNearlyFull/Master//m2"),
         ("/members/1", "certificateDays", json!(29), "notice CertificateExpiring/Master//m2"),
         ("/members/1", "certificateDays", json!(-1), "problem CertificateExpired/Master//m2"),
@@ -366,6 +366,11 @@ impl Surveyor for OneMasterDown {
 
 async fn store_with(objects: &[(&str, Value)]) -> Arc<MemoryStore> {
     let store = Arc::new(MemoryStore::default());
+    put_all(&store, objects).await;
+    store
+}
+
+async fn put_all(store: &MemoryStore, objects: &[(&str, Value)]) {
     for (resource, object) in objects {
         let text = |field: &str| object["metadata"][field].as_str().unwrap_or_default();
         let key = Key::new(&Resource::from(*resource), text("namespace"), text("name"));
@@ -373,7 +378,6 @@ async fn store_with(objects: &[(&str, Value)]) -> Arc<MemoryStore> {
         let put = Op::Put { key, meta: Arc::default(), body: Body::plain(object.to_string()) };
         store.propose(Txn { ops: vec![put], ..Txn::default() }).await.unwrap();
     }
-    store
 }
 
 fn monitor(store: &Arc<MemoryStore>) -> ProblemMonitor {
@@ -443,4 +447,50 @@ async fn without_a_quorum_the_state_is_unknown() {
     let restarted = monitor(&store).list(&admin).await;
     assert_eq!(reasons(&restarted.problems), ["MasterNotReady", "QuorumLost"]);
     assert_eq!(restarted.unknown.unwrap().since, None);
+}
+
+#[async_trait::async_trait]
+impl Surveyor for Survey {
+    async fn survey(&self) -> Survey {
+        self.clone()
+    }
+}
+
+#[tokio::test]
+async fn the_state_is_unknown_until_the_leader_has_confirmed_the_nodes() {
+    let store = store_with(&[("nodes", node("n1", "True"))]).await;
+    let monitor =
+        |survey: Survey| ProblemMonitor::new("m1", Api::new(store.clone(), ApiConfig::default()), Box::new(survey));
+    let stranger = UserInfo::new("stranger", []);
+    assert_eq!(monitor(survey()).list(&stranger).await.state, State::Ok);
+
+    let notice = Problem::new(NODE_UNCONFIRMED, Scope::Cluster, ObjectRef::api("", "nodes", "Node", "", "n1"), "");
+    let unheard = Survey { task_problems: vec![notice.notice()], ..survey() };
+
+    // The leader responded just before its election.
+    let mut early = survey();
+    early.members["term"] = 2.into();
+    early.members["members"][0]["term"] = 1.into();
+
+    for survey in [unheard, early] {
+        let list = monitor(survey).list(&stranger).await;
+
+        assert_eq!((list.state, list.problems), (State::Unknown, Vec::new()));
+        assert!(list.unknown.is_some_and(|unknown| unknown.settling && !unknown.reason.contains("n1")));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_master_that_was_paused_gives_no_new_grace_period() {
+    let admin = UserInfo::new("admin", [MASTERS.to_owned()]);
+
+    for (pause, expected) in [(1, &["MasterNotReady"][..]), (30, &["MasterNotReady", "WorkloadFailing"])] {
+        let store = store_with(&[]).await;
+        let monitor = monitor(&store);
+        monitor.list(&admin).await;
+
+        put_all(&store, &[("apps/deployments", web(0))]).await;
+        tokio::time::advance(Duration::from_secs(pause)).await;
+        assert_eq!(reasons(&monitor.list(&admin).await.problems), expected, "{pause} s");
+    }
 }

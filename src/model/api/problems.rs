@@ -12,6 +12,10 @@ pub const PROBLEMS_PATH: &str = "/raftsman/v1/problems";
 /// Node annotation, written by the node: its data directory, while that is on a full disk.
 pub const FULL_DISK_ANNOTATION: &str = "raftsman.io/full-disk";
 
+/// The reason of the notice for a node whose object says that it is ready, while the leader has not heard from it since its
+/// election or since its quorum returned. The node may have died meanwhile, so the cluster's state is unknown.
+pub const NODE_UNCONFIRMED: &str = "NodeUnconfirmed";
+
 /// A certificate that expires in fewer days than this gets a notice.
 pub const EXPIRY_NOTICE_DAYS: i64 = 30;
 
@@ -197,9 +201,13 @@ pub enum State {
 }
 
 /// Why a list may be stale or incomplete.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unknown {
     pub reason: String,
+    /// The listed problems are current, but the leader has yet to confirm that the nodes are alive. That usually takes a
+    /// second after an election, so it is worth asking again.
+    #[serde(default)]
+    pub settling: bool,
     /// When the master's objects were last known to be current. `None` if they have not been since it started.
     pub since: Option<Time>,
 }

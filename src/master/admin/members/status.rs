@@ -5,16 +5,16 @@ use crate::members::keys::has_keys;
 use crate::members::service::request_with_timeout;
 use crate::members::unreachable::describe_cause;
 use futures::future::join_all;
-use raftsman_api::problems::Problem;
+use raftsman_api::problems::{NODE_UNCONFIRMED, ObjectRef, Problem, Scope};
 use raftsman_apiserver::write::Api;
 use raftsman_master_backups::BackupStatus;
-use raftsman_master_base::{LeaderStatus, Peers, WarningSource};
+use raftsman_master_base::{LeaderStatus, NodeContact, Peers, WarningSource};
 use raftsman_master_quota::QuotaStore;
 use raftsman_pki::{HostCredentials, days_left};
 use raftsman_proto::v1::membership_client::MembershipClient;
 use raftsman_proto::v1::{DescribeRequest, DescribeResponse};
-use raftsman_state::level;
 use raftsman_state::store::{Store, StoreStatus};
+use raftsman_state::{View, level};
 use raftsman_store::{RaftStore, is_tiebreaker};
 use serde_json::{Value, json};
 use std::error::Error as _;
@@ -26,6 +26,8 @@ use std::time::{Duration, Instant};
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// A request that fails within this time is sent once more.
 const RETRY_WINDOW: Duration = Duration::from_millis(400);
+/// Right after an election all nodes are unconfirmed, and one is enough to make the state unknown.
+const MAX_UNCONFIRMED_NODES: usize = 20;
 
 /// Why another master's status is not known.
 #[derive(Debug, thiserror::Error)]
@@ -77,6 +79,7 @@ pub struct MemberStatus {
     pub data_dir: PathBuf,
     pub quota: Arc<QuotaStore>,
     pub leader_status: Arc<LeaderStatus>,
+    pub node_contact: Arc<dyn NodeContact>,
     pub backups: Arc<BackupStatus>,
     pub logs: raftsman_logs::host::HostLogs,
 }
@@ -88,12 +91,17 @@ impl MemberStatus {
         let days = |certificate: &str| days_left(certificate, now).unwrap_or_default();
         let pems = self.credentials.current();
 
+        // The view is the older one, so the reported revision includes any write that took a silent node off the list.
+        let view = self.store.view();
+        let status = self.store.status();
+        let problems = [self.leader_status.problems(), self.unconfirmed_nodes(&status, &view)].concat();
+
         let disk = nix::sys::statvfs::statvfs(&self.data_dir).ok();
         let bytes = |blocks: u64| disk.map_or(0, |disk| blocks.saturating_mul(disk.fragment_size()));
 
         DescribeResponse {
             version: raftsman_util::version::current().to_owned(),
-            store: serde_json::to_vec(&self.store.status()).unwrap_or_default().into(),
+            store: serde_json::to_vec(&status).unwrap_or_default().into(),
             ready: health.ready,
             reason: health.reason,
             certificate_days: days(&pems.certificate),
@@ -112,8 +120,25 @@ impl MemberStatus {
             token_keys: self.api.token_key_ids(),
             controllers_down: self.leader_status.controllers_down(),
             backups: serde_json::to_vec(&self.backups.ages()).unwrap_or_default().into(),
-            problems: serde_json::to_vec(&self.leader_status.problems()).unwrap_or_default().into(),
+            problems: serde_json::to_vec(&problems).unwrap_or_default().into(),
         }
+    }
+
+    /// Computed for each request. A task that reported them would leave a gap after the election, when it matters.
+    fn unconfirmed_nodes(&self, status: &StoreStatus, view: &View) -> Vec<Problem> {
+        if status.leader != Some(status.member) {
+            return Vec::new();
+        }
+
+        let notice = |name: &String| {
+            let node = ObjectRef::api("", "nodes", "Node", "", name);
+            Problem::new(NODE_UNCONFIRMED, Scope::Cluster, node, "state unknown")
+                .notice()
+                .cause("the leader has not heard from it since its election or the return of its quorum")
+                .next(format!("raftsman describe node {name}"))
+        };
+        let nodes = self.node_contact.unconfirmed_nodes(status.term, view);
+        nodes.iter().take(MAX_UNCONFIRMED_NODES).map(notice).collect()
     }
 
     pub(crate) fn member_id(&self) -> u64 {

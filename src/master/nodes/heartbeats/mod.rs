@@ -2,9 +2,9 @@
 
 use crate::stream::{ACK_TIMEOUT, OutboundSender};
 use parking_lot::RwLock;
-use raftsman_api::heartbeat;
-use raftsman_controllers::HeartbeatTable;
-use raftsman_master_base::Peers;
+use raftsman_api::{heartbeat, simulation};
+use raftsman_controllers::{HeartbeatTable, Heartbeats as _, NodeSummary};
+use raftsman_master_base::{NodeContact, Peers};
 use raftsman_proto::v1::leader_client::LeaderClient;
 use raftsman_proto::v1::master_message::Message;
 use raftsman_proto::v1::{HeartbeatAck, HeartbeatsRequest, HeartbeatsResponse, MasterMessage};
@@ -184,6 +184,23 @@ impl LeaderMemory {
         let ack = (same && term == recorded.term).then_some(Ack { term, valid_for: self.deadline, interval })?;
         self.note_interval(ack);
         Some(ack)
+    }
+}
+
+impl NodeContact for LeaderMemory {
+    fn unconfirmed_nodes(&self, term: u64, view: &View) -> Vec<String> {
+        // The table of a new term begins a moment after the election.
+        let state = self.state.read().clone().filter(|state| state.term == term);
+        let receiving_since = state.as_ref().map(|state| state.table.receiving_since(state.clock.mono()));
+        let is_heard = |name: &str| {
+            let last_seen = state.as_ref().and_then(|state| state.table.last_seen(name));
+            last_seen.is_some() && last_seen >= receiving_since
+        };
+
+        let silent = view.list(&NODES, None).filter(|node| !is_heard(node.key.name()));
+        let unconfirmed =
+            silent.filter(|node| node.meta.label(simulation::LABEL).is_none() && NodeSummary::of(node).is_ready);
+        unconfirmed.map(|node| node.key.name().to_owned()).collect()
     }
 }
 

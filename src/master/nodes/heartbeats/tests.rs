@@ -192,3 +192,32 @@ async fn stream_is_abandoned_after_the_idle_timeout_of_a_long_interval() {
     memory.note_interval(Ack { interval: heartbeat::MAX_INTERVAL, ..ack(1) });
     assert_eq!(abandoned(), [false, true]);
 }
+
+#[tokio::test]
+async fn a_ready_node_is_unconfirmed_until_this_leader_hears_it() {
+    let store = MemoryStore::default();
+    for (name, ready) in [("n1", "True"), ("n2", "True"), ("lost", "Unknown")] {
+        let node = serde_json::json!({ "status": { "conditions": [{ "type": "Ready", "status": ready }] } });
+        let put =
+            Op::Put { key: Key::new(&NODES, "", name), meta: Arc::default(), body: Body::plain(node.to_string()) };
+        store.propose(Txn { ops: vec![put], ..Txn::default() }).await.unwrap();
+    }
+    let view = store.view();
+    let memory = LeaderMemory::new(DEADLINE, None);
+    assert_eq!(memory.unconfirmed_nodes(1, &view), ["n1", "n2"]);
+
+    let (table, _) = memory.begin(1, &view);
+    table.record("n1", Duration::ZERO);
+    assert_eq!(memory.unconfirmed_nodes(1, &view), ["n2"]);
+
+    table.record("n2", Duration::ZERO);
+    assert!(memory.unconfirmed_nodes(1, &view).is_empty());
+    assert_eq!(memory.unconfirmed_nodes(2, &view), ["n1", "n2"], "heartbeats of an earlier term say nothing");
+
+    // The quorum returns within the same term, and only n1 with it.
+    let returned = Duration::from_secs(3600);
+    table.record_quorum(Duration::ZERO);
+    table.record_quorum(returned);
+    table.record("n1", returned);
+    assert_eq!(memory.unconfirmed_nodes(1, &view), ["n2"]);
+}

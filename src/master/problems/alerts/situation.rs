@@ -3,7 +3,7 @@
 use crate::rules::events;
 use crate::rules::masters::{MASTER_NOT_READY, QUORUM_LOST};
 use crate::snapshot::Snapshot;
-use raftsman_api::problems::{Problem, Scope};
+use raftsman_api::problems::{NODE_UNCONFIRMED, Problem, Scope};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -67,7 +67,7 @@ impl Alerting {
         self.own.observe(own, now);
 
         // A master without a quorum cannot tell whether it or the others are cut off, nor whether a problem has ended.
-        let is_current = snapshot.unknown.is_none();
+        let is_current = !snapshot.is_stale();
         if is_current {
             self.cluster.observe(others, now);
         }
@@ -81,8 +81,11 @@ impl Alerting {
     }
 }
 
+/// An unconfirmed node is soon either fine or a problem.
 fn is_worth_an_alert(problem: &Problem) -> bool {
-    !problem.is_notice() || problem.scope == Scope::Cluster && problem.reason != events::REASON
+    let is_passing = [events::REASON, NODE_UNCONFIRMED].contains(&problem.reason.as_str());
+
+    !problem.is_notice() || problem.scope == Scope::Cluster && !is_passing
 }
 
 #[derive(Default)]

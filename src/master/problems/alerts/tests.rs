@@ -29,7 +29,7 @@ fn quorum_lost() -> Problem {
 }
 
 fn snapshot(problems: &[Problem]) -> Snapshot {
-    let unknown = problems.contains(&quorum_lost()).then(|| Unknown { reason: String::new(), since: None });
+    let unknown = problems.contains(&quorum_lost()).then(Unknown::default);
 
     Snapshot { time: Timestamp::UNIX_EPOCH, unknown, entries: problems.iter().cloned().map(Entry::reported).collect() }
 }
@@ -269,4 +269,20 @@ fn a_pods_message_mentions_nobody() {
 
     let text = body["text"].as_str().unwrap();
     assert!(["<!", "@all", "]("].iter().all(|markup| !text.contains(markup)), "{text}");
+}
+
+#[test]
+fn an_unconfirmed_node_is_no_alert_and_holds_none_back() {
+    let node = |name: &str| ObjectRef::api("", "nodes", "Node", "", name);
+    let lost = Problem::new("NodeNotReady", Scope::Cluster, node("n1"), "unreachable");
+    let unconfirmed = Problem::new(raftsman_api::problems::NODE_UNCONFIRMED, Scope::Cluster, node("n2"), "").notice();
+    let unknown = Some(Unknown { settling: true, ..Unknown::default() });
+    let settling = Snapshot { unknown, ..snapshot(&[lost.clone(), unconfirmed]) };
+
+    let start = Instant::now();
+    let mut alerting = Alerting::default();
+    alerting.observe(&settling, Some(1), start);
+    let (_, alerts) = alerting.observe(&settling, Some(1), start + Duration::from_secs(60)).leading.unwrap();
+
+    assert_eq!(alerts.open.into_values().collect::<Vec<_>>(), [lost]);
 }

@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// For a state that is normal for a moment. Nothing may be down for 15 s without a problem.
-const SHORT_GRACE: Duration = Duration::from_secs(10);
+pub const SHORT_GRACE: Duration = Duration::from_secs(10);
 /// For a state that is normal while something starts or stops.
 const LONG_GRACE: Duration = Duration::from_secs(60);
 /// How long something that has happened, and does not last, is worth a notice.

@@ -166,6 +166,7 @@ impl Master {
             data_dir: self.monitor.directory.clone(),
             quota: self.quota.clone(),
             leader_status: self.leader_status.clone(),
+            node_contact: self.leader_memory.clone(),
             backups,
             logs: self.logs.clone(),
         })

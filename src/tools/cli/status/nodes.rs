@@ -27,6 +27,9 @@ pub struct NodeLine {
     pub process: Option<String>,
     /// `None` if the node is not registered.
     pub ready: Option<bool>,
+    /// It was ready, but the leader has not heard from it yet.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub unconfirmed: bool,
     /// Number of pods on the node, if counted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pods: Option<usize>,
@@ -124,6 +127,7 @@ impl NodeLine {
     fn cells(&self, processes: bool, pods: bool) -> Vec<String> {
         let text = |text: &str| if text.is_empty() { "-".to_owned() } else { text.to_owned() };
         let ready = match self.ready {
+            Some(true) if self.unconfirmed => "unknown",
             Some(true) => "yes",
             Some(false) => "no",
             None => "not registered",

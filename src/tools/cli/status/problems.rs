@@ -3,15 +3,19 @@
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use jiff::Timestamp;
-use raftsman_api::problems::{PROBLEMS_PATH, Problem, ProblemList, Scope, Severity, State, plain};
+use raftsman_api::problems::{NODE_UNCONFIRMED, PROBLEMS_PATH, Problem, ProblemList, Scope, Severity, State, plain};
 use raftsman_apimachinery::duration;
 use raftsman_client::connect::{Cluster, NoResponse};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// After a master without a quorum has responded, how long to wait for one that has it. That one may be waiting for
 /// the first.
 const CURRENT_RESPONSE_TIMEOUT: Duration = Duration::from_millis(1500);
+/// After an election, a small cluster's leader has heard each node or marked it as unreachable within this time.
+const SETTLING_TIMEOUT: Duration = Duration::from_secs(6);
+const SETTLING_RETRY_DELAY: Duration = Duration::from_millis(300);
 /// Of each section of the text.
 const MAX_SHOWN: usize = 30;
 
@@ -23,6 +27,8 @@ pub struct Problems {
     pub entries: Vec<Problem>,
     /// Why the entries may be stale or incomplete.
     pub(super) unknown: Option<String>,
+    /// Only the nodes' state is unknown, and not for long.
+    is_settling: bool,
     /// The parts of the cluster that the user may not read.
     pub(super) hidden: Vec<String>,
     pub(super) omitted: usize,
@@ -51,6 +57,7 @@ impl Problems {
         Self {
             entries: Vec::new(),
             unknown: Some(plain(reason)),
+            is_settling: false,
             hidden: Vec::new(),
             omitted: 0,
             stale_source: None,
@@ -60,7 +67,8 @@ impl Problems {
 
     fn from_list(index: usize, list: ProblemList) -> Self {
         let now = list.time.0;
-        let last_current = list.unknown.as_ref().and_then(|unknown| unknown.since.as_ref());
+        let is_settling = list.unknown.as_ref().is_some_and(|unknown| unknown.settling);
+        let last_current = list.unknown.as_ref().filter(|_| !is_settling).and_then(|unknown| unknown.since.as_ref());
         let stale_source = last_current.map(|since| StaleSource {
             index,
             master: plain(&list.master),
@@ -68,7 +76,28 @@ impl Problems {
         });
 
         let unknown = list.unknown.map(|unknown| plain(&unknown.reason));
-        Self { entries: list.problems, unknown, hidden: list.hidden, omitted: list.omitted, stale_source, now }
+        Self {
+            entries: list.problems,
+            unknown,
+            is_settling,
+            hidden: list.hidden,
+            omitted: list.omitted,
+            stale_source,
+            now,
+        }
+    }
+
+    /// Waits for a new leader to hear from the nodes, so that an election alone does not fail a healthy cluster's status.
+    pub(super) async fn fetch_settled(api: &Cluster) -> Self {
+        let deadline = Instant::now() + SETTLING_TIMEOUT;
+
+        loop {
+            let problems = Self::fetch(api).await;
+            if !problems.is_settling || Instant::now() >= deadline {
+                return problems;
+            }
+            tokio::time::sleep(SETTLING_RETRY_DELAY).await;
+        }
     }
 
     /// Asks all masters at once. Without a current list, takes the least stale one.
@@ -86,7 +115,9 @@ impl Problems {
             let Some((index, response)) = next else { break };
 
             match parse_response(response) {
-                Ok(list) if list.unknown.is_none() => return Self::from_list(index, list),
+                Ok(list) if list.unknown.as_ref().is_none_or(|unknown| unknown.settling) => {
+                    return Self::from_list(index, list);
+                }
                 Ok(list) => stale.push(Self::from_list(index, list)),
                 Err(reason) => servers_by_failure.entry(reason).or_default().push(api.masters().name(index)),
             }
@@ -109,6 +140,11 @@ impl Problems {
             None => self.entries.push(observed),
         }
         self.entries.sort_by(|a, b| a.rank().cmp(&b.rank()));
+    }
+
+    /// Whether the node's object says that it is ready, but the leader cannot confirm that.
+    pub(super) fn is_unconfirmed(&self, node: &str) -> bool {
+        self.entries.iter().any(|entry| entry.reason == NODE_UNCONFIRMED && entry.object.name == node)
     }
 
     pub(super) fn hides(&self, part: &str) -> bool {

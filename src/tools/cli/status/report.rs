@@ -47,7 +47,7 @@ impl Report {
     /// No master responds, or they reject the user's credentials.
     pub async fn fetch(api: &Cluster) -> Result<Self, ClientError> {
         let (masters, problems, waiting_masters) =
-            futures::join!(Masters::fetch(api), Problems::fetch(api), waiting_masters(api));
+            futures::join!(Masters::fetch(api), Problems::fetch_settled(api), waiting_masters(api));
 
         // A user who may read only some namespaces still gets their problems.
         let masters = match masters {
@@ -68,6 +68,10 @@ impl Report {
         match nodes {
             Ok(list) => report.nodes = Nodes::from_list(&list),
             Err(error) => report.mark_unknown(format!("failed to list nodes: {error}")),
+        }
+
+        for line in &mut report.nodes.lines {
+            line.unconfirmed = report.problems.is_unconfirmed(&line.name);
         }
 
         Ok(Self { federation, ..report })

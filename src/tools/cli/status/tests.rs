@@ -1,9 +1,10 @@
 //! `raftsman status` against scripted masters.
 
 use super::{Report, StatusFlags};
-use raftsman_api::problems::{ObjectRef, PROBLEMS_PATH, Problem, Scope};
+use raftsman_api::problems::{NODE_UNCONFIRMED, ObjectRef, PROBLEMS_PATH, Problem, Scope};
 use raftsman_client::connect::fake::{FakeCluster, FakeResponse};
 use serde_json::{Value, json};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 fn list(problems: &[Problem]) -> Value {
     json!({
@@ -26,7 +27,10 @@ fn master(list: Option<Value>) -> impl Fn(&str) -> FakeResponse + Send + Sync + 
             _ if line.contains("/raftsman/v1/members") => {
                 json!({ "leader": 1, "members": [{ "id": 1, "name": "m1", "voter": true, "ready": true }] })
             }
-            _ if line.contains("/api/v1/nodes") => json!({ "items": [{ "metadata": { "name": "n1" } }] }),
+            _ if line.contains("/api/v1/nodes") => {
+                let status = json!({ "conditions": [{ "type": "Ready", "status": "True" }] });
+                json!({ "items": [{ "metadata": { "name": "n1" }, "status": status }] })
+            }
             _ if line.contains("/api/v1/pods?resourceVersion=0") => json!({
                 "total": 1, "phases": { "Running": 1 },
                 "columnDefinitions": [{ "name": "Name" }, { "name": "Status" }],
@@ -113,4 +117,36 @@ async fn a_current_list_is_preferred_to_a_stale_one() {
     let report = report(vec![Some(stale_list()), Some(list(&[]))]).await;
 
     assert_eq!((verdicts(&report), &report.json()["lastKnown"]), ([true, true], &Value::Null));
+}
+
+fn settling_list() -> Value {
+    let node = ObjectRef::api("", "nodes", "Node", "", "n1");
+    let mut list = list(&[Problem::new(NODE_UNCONFIRMED, Scope::Cluster, node, "state unknown").notice()]);
+    list["unknown"] = json!({ "reason": "not confirmed", "settling": true, "since": "2026-01-01T00:10:00Z" });
+    list
+}
+
+#[tokio::test]
+async fn an_election_is_waited_out() {
+    let has_responded = AtomicBool::new(false);
+    let (before, after) = (master(Some(settling_list())), master(Some(list(&[]))));
+    let handler = move |line: &str| {
+        let is_first = line.contains(PROBLEMS_PATH) && !has_responded.swap(true, Ordering::Relaxed);
+        if is_first { before(line) } else { after(line) }
+    };
+
+    let fake = FakeCluster::new();
+    let server = fake.server(handler).await;
+    let report = Report::fetch(&fake.cluster(&[server.address]).await).await.unwrap();
+
+    assert_eq!(verdicts(&report), [true, true]);
+}
+
+#[tokio::test]
+async fn a_node_that_stays_unconfirmed_is_not_shown_as_ready() {
+    let report = report(vec![Some(stale_list()), Some(settling_list())]).await;
+
+    let text = report.text();
+    assert_eq!((verdicts(&report), &report.json()["lastKnown"]), ([false, false], &Value::Null));
+    assert!(text.lines().any(|line| line.starts_with("n1 ") && line.contains(" unknown ")), "{text}");
 }
