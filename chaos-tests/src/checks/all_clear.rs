@@ -10,6 +10,9 @@ use std::time::Duration;
 
 pub(crate) const DETECTION_TIME: Duration = Duration::from_secs(15);
 
+/// A master that runs has seen a change of a workload within this time.
+const PROPAGATION_TIME: Duration = Duration::from_secs(2);
+
 /// One invariant for each kind, because no single run has them all.
 pub(super) struct NoFalseAllClear(pub OutageKind);
 
@@ -27,23 +30,34 @@ fn concurrent<'a>(
     others.filter(move |span| span.skipped.is_none() && span.started <= until && outage.from <= span.recovered_at())
 }
 
+/// From when every master can have known of the outage. One that a fault held up as a workload failed learns of it later.
+fn known_from(record: &RunRecord, outage: &KnownOutage) -> Duration {
+    if outage.kind != OutageKind::UnreadyWorkload {
+        return outage.from;
+    }
+
+    let early_faults = concurrent(record, outage, outage.from + PROPAGATION_TIME);
+    let on_masters =
+        early_faults.filter(|span| span.targets.is_empty() || span.targets.iter().any(|host| host.starts_with('m')));
+    on_masters.map(FaultSpan::recovered_at).fold(outage.from, Duration::max)
+}
+
 /// Whether the outage had certainly lasted long enough, and did so throughout the sample.
 fn applies(record: &RunRecord, outage: &KnownOutage, sample: &StatusSample) -> bool {
     // Healing another fault of the same host may have started it.
     let is_interfered = concurrent(record, outage, sample.ended).any(|span| span.targets.contains(&outage.subject));
 
-    outage.from + DETECTION_TIME + record.slack <= sample.at && sample.ended <= outage.until && !is_interfered
+    let due = known_from(record, outage).saturating_add(DETECTION_TIME + record.slack);
+    due <= sample.at && sample.ended <= outage.until && !is_interfered
 }
 
 /// Another problem must not hide a missed one, so the host or the workload must be named.
-fn is_false_all_clear(record: &RunRecord, outage: &KnownOutage, sample: &StatusSample) -> bool {
+fn is_false_all_clear(outage: &KnownOutage, sample: &StatusSample) -> bool {
     let misses_subject = sample.is_current && !sample.subjects.contains(&outage.subject);
 
     match outage.kind {
         OutageKind::UnreadyWorkload => misses_subject,
         OutageKind::LostQuorum => sample.is_cluster_clear || sample.is_current,
-        // Each new leader waits anew for a silent node.
-        _ if concurrent(record, outage, sample.ended).any(|span| span.hit_leader) => sample.is_cluster_clear,
         _ => sample.is_cluster_clear || misses_subject,
     }
 }
@@ -64,7 +78,7 @@ impl Check for NoFalseAllClear {
 
         for outage in record.known_outages.iter().filter(|outage| outage.kind == self.0) {
             for sample in record.status_samples.iter().filter(|sample| applies(record, outage, sample)) {
-                if is_false_all_clear(record, outage, sample) {
+                if is_false_all_clear(outage, sample) {
                     let StatusSample { source, at, detail, .. } = sample;
                     let seconds = (*at - outage.from).as_secs();
                     return Err(format!(
@@ -86,12 +100,9 @@ impl Check for ClearAfterHealing {
         "status and the list of problems are clear after healing"
     }
 
-    /// Other workloads may be listed: a container that was killed twice counts as crashing for a while.
+    /// A workload may still be listed for another reason: a container that was killed twice counts as crashing for a while.
     fn check(&self, record: &RunRecord) -> Result<String, String> {
-        let workloads = || record.known_outages.iter().filter(|outage| outage.kind == OutageKind::UnreadyWorkload);
-        let is_clear = |sample: &&StatusSample| {
-            sample.is_cluster_clear && !workloads().any(|outage| sample.subjects.contains(&outage.subject))
-        };
+        let is_clear = |sample: &&StatusSample| sample.is_cluster_clear && sample.unready_workloads.is_empty();
 
         match record.final_status.iter().find(|sample| !is_clear(sample)) {
             Some(StatusSample { source, detail, .. }) => Err(format!("{source} is not clear: {detail}")),
@@ -148,5 +159,6 @@ mod tests {
         let check = |last| ClearAfterHealing.check(&RunRecord { final_status: vec![last], ..RunRecord::default() });
 
         assert!(check(sample(90, &[])).is_ok() && check(sample(90, &["n1"])).is_err());
+        assert!(check(StatusSample { unready_workloads: ["db".to_owned()].into(), ..sample(90, &[]) }).is_err());
     }
 }

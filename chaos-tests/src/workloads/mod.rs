@@ -22,6 +22,7 @@ mod setup;
 mod stateful_set;
 pub(crate) mod status;
 mod streaming;
+mod unready;
 pub(crate) mod vip;
 mod watchers;
 

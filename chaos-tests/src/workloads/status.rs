@@ -1,6 +1,7 @@
 //! Asks `raftsman status`, and each master for the list that the dashboard reads, while something is known to be broken.
-//! Also provides one such thing: a Deployment that has no ready pod at the start of the run.
+//! That includes any workload without a ready pod. So that a run has at least one, it starts with such a Deployment.
 
+use super::unready::{self, UnreadyWorkloads};
 use super::{Context, Workload};
 use crate::checks::DETECTION_TIME;
 use crate::lab::ApiResult;
@@ -57,11 +58,13 @@ pub(crate) fn broken_by(
 fn read_list(list: &Value) -> StatusSample {
     let problems = || list.list("problems").iter().filter(|entry| entry.text("severity") == "problem");
     let is_current = matches!(list.text("state"), "ok" | "problems");
+    let unready = problems().filter(|entry| entry.text("summary").contains("no pod is ready"));
 
     StatusSample {
         is_current,
         is_cluster_clear: is_current && problems().all(|entry| entry.text("scope") != "cluster"),
         subjects: problems().map(|entry| entry.text("object.name").to_owned()).collect(),
+        unready_workloads: unready.map(|entry| entry.text("object.name").to_owned()).collect(),
         detail: format!(
             "{}: {:?}",
             list.text("state"),
@@ -111,11 +114,6 @@ async fn ask_all(c: &Context) -> Vec<StatusSample> {
 }
 
 async fn delete_deployment(c: &Context) -> Result<()> {
-    let now = c.now();
-    for outage in c.record.lock().known_outages.iter_mut().filter(|outage| outage.subject == DEPLOYMENT) {
-        outage.until = outage.until.min(now);
-    }
-
     let path = format!("/apis/apps/v1/namespaces/{NAMESPACE}/deployments/{DEPLOYMENT}");
     for index in 0..c.api.names().len() {
         if let ApiResult::Response(200 | 202 | 404, _) = c.api.request(index, Method::DELETE, &path, None).await {
@@ -146,21 +144,21 @@ impl Workload for Status {
         });
         c.cluster.apply(&namespace.to_string())?;
         c.cluster.apply(&deployment.to_string())?;
-
-        c.record.lock().known_outages.push(KnownOutage {
-            kind: OutageKind::UnreadyWorkload,
-            subject: DEPLOYMENT.to_owned(),
-            fault: None,
-            from: Duration::ZERO,
-            until: Duration::MAX,
-        });
         Ok(())
     }
 
     async fn run(&self, c: &Context) -> Result<()> {
         let mut has_deployment = self.has_deployment;
+        let mut workloads = UnreadyWorkloads::default();
+        let mut master = 0;
 
         while !c.is_stopped() {
+            let began = c.now();
+            match unready::read(c, master).await {
+                Ok(found) => workloads.observe(found, began, c.now(), &mut c.record.lock().known_outages),
+                Err(_) => master = (master + 1) % c.api.names().len().max(1),
+            }
+
             if has_deployment && c.now() >= DEPLOYMENT_LIFETIME {
                 has_deployment = delete_deployment(c).await.is_err();
             }
@@ -168,7 +166,10 @@ impl Workload for Status {
             // Only then, because the commands cost CPU time that other checks measure.
             let now = c.now();
             let is_due = |outage: &KnownOutage| outage.from + DETECTION_TIME <= now && now < outage.until;
-            let must_ask = c.record.lock().known_outages.iter().any(is_due);
+            let must_ask = {
+                let outages = &c.record.lock().known_outages;
+                outages.iter().any(is_due) || workloads.oldest(outages).is_some_and(|from| from + DETECTION_TIME <= now)
+            };
             if must_ask {
                 let samples = ask_all(c).await;
                 c.record.lock().status_samples.extend(samples);
@@ -185,9 +186,15 @@ impl Workload for Status {
 
         let deadline = c.now() + CLEAR_TIMEOUT;
         loop {
-            let samples = ask_all(c).await;
-            let is_clear =
-                samples.iter().all(|sample| sample.is_cluster_clear && !sample.subjects.contains(DEPLOYMENT));
+            let mut samples = ask_all(c).await;
+
+            // Whether a workload recovers is another invariant's concern. Until it does, it is rightly listed.
+            for workload in unready::read(c, 0).await.unwrap_or_default() {
+                for sample in &mut samples {
+                    sample.unready_workloads.remove(&workload.name);
+                }
+            }
+            let is_clear = samples.iter().all(|sample| sample.is_cluster_clear && sample.unready_workloads.is_empty());
 
             if is_clear || c.now() >= deadline {
                 c.record.lock().final_status = samples;

@@ -428,6 +428,8 @@ pub struct StatusSample {
     pub is_current: bool,
     /// The names of the objects that it had problems for.
     pub subjects: BTreeSet<String>,
+    /// The workloads that it said have no ready pod.
+    pub unready_workloads: BTreeSet<String>,
     /// The problems that it named, or its error.
     pub detail: String,
 }
