@@ -79,6 +79,11 @@ fn dead_node(c: &Cluster, browser: &Browser) -> Result<()> {
     expect_problem(browser, &problem)?;
     browser.wait_for_text(".boxes", "not ready")?;
 
+    browser.run("location.hash = '#/volumes'")?;
+    browser.wait_for_text(".volumes", "Last verified backup")?;
+    browser.run("location.hash = '#/'")?;
+    expect_problem(browser, &problem)?;
+
     c.host("start", &node)?;
     browser.wait_until_gone("main", &problem)
 }

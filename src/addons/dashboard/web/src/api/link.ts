@@ -66,6 +66,11 @@ export function recovered(): Promise<void> {
   return back;
 }
 
+/** Whether a watch that ended without an error has only reached its timeout, and can be opened again at once. */
+export function hasRunOut(openedAt: number): boolean {
+  return Date.now() - openedAt > LONGEST;
+}
+
 /** Ends a stream when its user goes, or when the master has fallen silent. */
 export function whileHeard(own: AbortSignal): AbortSignal {
   return AbortSignal.any([own, streams.signal]);

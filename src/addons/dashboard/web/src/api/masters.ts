@@ -2,7 +2,7 @@
 
 import { signal } from '@preact/signals';
 import type { Masters } from '../model/masters';
-import { pulse, recovered, whileHeard } from './link';
+import { hasRunOut, pulse, recovered, whileHeard } from './link';
 import { lines, request } from './request';
 import { Refused } from './status';
 
@@ -23,6 +23,7 @@ export async function followMasters(session: AbortSignal): Promise<void> {
   });
 
   while (!session.aborted) {
+    const openedAt = Date.now();
     try {
       const answer = await request('/raftsman/v1/members?watch=true', { signal: whileHeard(session) });
       for await (const some of lines(answer)) {
@@ -31,6 +32,7 @@ export async function followMasters(session: AbortSignal): Promise<void> {
         mastersStale.value = false;
         pulse.beats = true;
       }
+      if (hasRunOut(openedAt)) continue;
     } catch (error) {
       if (session.aborted) return;
 

@@ -2,35 +2,33 @@
 
 import { useEffect, useState } from 'preact/hooks';
 import type { ProblemList, Received } from '../model/problems';
-import { recovered, whileHeard } from './link';
+import { hasRunOut, recovered, whileHeard } from './link';
 import { lines, request } from './request';
 import { Refused, words } from './status';
 
 const PATH = '/raftsman/v1/problems?watch=true';
 /** In milliseconds. */
 const RETRY_DELAY = 3000;
-/** A master checks the token only when a watch begins, so each is replaced after this time. */
-const WATCH_LIFETIME = 15_000;
 
 async function follow(signal: AbortSignal, publish: (received: Received) => void): Promise<void> {
   let last: Received = { at: Date.now() };
 
   while (!signal.aborted) {
     let failure = 'The master has ended the connection.';
-    const lifetime = AbortSignal.timeout(WATCH_LIFETIME);
+    const openedAt = Date.now();
     try {
-      for await (const some of lines(await request(PATH, { signal: whileHeard(AbortSignal.any([signal, lifetime])) }))) {
+      for await (const some of lines(await request(PATH, { signal: whileHeard(signal) }))) {
         const newest = some.filter(Boolean).at(-1);
         if (!newest) continue;
 
         last = { list: JSON.parse(newest) as ProblemList, at: Date.now() };
         publish(last);
       }
+      if (hasRunOut(openedAt)) continue;
     } catch (error) {
       failure = error instanceof Refused && error.isFromMaster ? `Failed to load the problems: ${words(error)}.` : 'The master is unreachable.';
     }
     if (signal.aborted) return;
-    if (lifetime.aborted) continue;
     publish({ ...last, failure });
 
     // A master without a quorum does not count as recovered, but has the most to say.

@@ -29,3 +29,9 @@ test('data is decoded if it is text', () => {
   expect(entriesOf(object('Secret', { data: { a: 'w6k=', b: '/w==' } }))).toEqual([{ key: 'a', size: 2, text: 'é' }, { key: 'b', size: 1 }]);
   expect(entriesOf(object('ConfigMap', { data: { a: 'é' }, binaryData: { b: '/w==' } }))).toEqual([{ key: 'a', size: 2, text: 'é' }, { key: 'b', size: 1 }]);
 });
+
+test('a lost node says so first', () => {
+  const status = { conditions: [{ type: 'Ready', status: 'Unknown' }] };
+
+  expect(Object.entries(facts('Node', { spec: { podCIDR: '192.0.2.0/24' }, status }))[0]).toEqual(['Status', 'Unknown']);
+});

@@ -1,5 +1,6 @@
 /** What matters of an object, by its kind: a line each. The rest is in its YAML. */
 
+import { stateOf } from './node';
 import { at, lastSeen, list, text, type Thing } from './object';
 import { bytes, quantity } from './quantity';
 import type { Route } from './route';
@@ -38,6 +39,7 @@ export function factsOf(thing: Thing): Fact[] {
 
   const node = text(thing, 'spec', 'nodeName');
   say('Node', node, link('nodes', node));
+  say('Status', thing.kind === 'Node' ? stateOf(thing) : '');
   say('Replicas', replicasOf(thing));
   const stuck = conditionsOf(thing).find((one) => (one.type === 'Progressing' && one.status === 'False') || (one.type === 'ReplicaFailure' && one.status === 'True'));
   say('Rollout', stuck ? `Stuck: ${stuck.why}` : '');

@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest';
-import { type Problem, type ProblemList, routeOf, verdictOf } from './problems';
+import { type Problem, type ProblemList, routeOf, unconfirmedNodes, verdictOf } from './problems';
 
 const CLEAR: ProblemList = { state: 'ok', unknown: null, hidden: [], omitted: 0, problems: [] };
 
 function problem(scope: Problem['scope'], group: string, resource: string, namespace: string): Problem {
   const object = { group, resource, kind: '', namespace, name: 'a' };
-  return { id: `${resource}/${namespace}`, severity: 'problem', scope, object, summary: '', cause: '', since: null, next: '' };
+  return { id: `${resource}/${namespace}`, reason: '', severity: 'problem', scope, object, summary: '', cause: '', since: null, next: '' };
 }
 
 test('only a current list from a master with a quorum is known', () => {
@@ -29,4 +29,11 @@ test('a namespace hides other workloads, but no problem of the cluster', () => {
 test('a problem links to its object if the API has it', () => {
   expect(routeOf(problem('workload', 'apps', 'deployments', 'shop'))).toEqual({ page: 'deployments.apps', namespace: 'shop', name: 'a' });
   expect(routeOf(problem('cluster', '', '', ''))).toBeUndefined();
+});
+
+test('a node is unconfirmed only while the masters say so', () => {
+  const lost = { ...problem('cluster', '', 'nodes', ''), reason: 'NodeNotReady' };
+  const names = (one: Problem): string[] => [...unconfirmedNodes({ list: { ...CLEAR, problems: [one] }, at: 0 })];
+
+  expect([names(lost), names({ ...lost, reason: 'NodeUnconfirmed' })]).toEqual([[], ['a']]);
 });

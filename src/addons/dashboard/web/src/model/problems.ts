@@ -5,6 +5,7 @@ import type { Route } from './route';
 
 export interface Problem {
   id: string;
+  reason: string;
   severity: 'problem' | 'notice';
   scope: 'cluster' | 'workload';
   /** `resource` is empty for what is not in the API, such as a master. */
@@ -54,6 +55,11 @@ export function verdictOf({ list, at, failure }: Received, now: number, namespac
   if (why !== undefined) return { state: 'unknown', why, problems, omitted };
 
   return list ? { state: 'known', hidden: list.hidden, problems, omitted } : { state: 'loading' };
+}
+
+/** The nodes that still count as ready, although a new leader has not heard from them. */
+export function unconfirmedNodes({ list }: Received): Set<string> {
+  return new Set(list?.problems.filter(({ reason }) => reason === 'NodeUnconfirmed').map(({ object }) => object.name));
 }
 
 /** The page of a problem's object, if it has one. */

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import type { Thing } from './object';
-import { claimRows, type Listing } from './volumes';
+import { type Backup, claimRows, type Listing } from './volumes';
 
 const CLAIM: Thing = { metadata: { namespace: 'shop', name: 'db', uid: 'claim' }, spec: { volumeName: 'pv' } };
 
@@ -24,7 +24,7 @@ test('a claim shows its newest copy, and the age of its newest consistent one', 
 
 test('the copies of another volume are no backup', () => {
   for (const other of [volume('new'), volume('old', 'another claim')]) {
-    expect(claimRows([CLAIM], [other], LISTING)[0]?.backup).toMatchObject({ word: 'none', consistentAt: undefined });
+    expect(claimRows([CLAIM], [other], LISTING)[0]?.backup).toSatisfy((backup: Backup) => backup.word === 'none' && !backup.consistentAt);
   }
 });
 

@@ -110,6 +110,8 @@ function backupReader({ runs, copies }: Listing): (claim: Thing, volume?: Thing)
     const exclusion = exclusions.get(`${metadata.namespace}/${metadata.name}`);
     if (exclusion) return { tone: 'off', word: 'not covered', why: EXCLUSIONS[exclusion] ?? exclusion, consistentAt };
 
+    if (!volume) return { tone: 'off', word: 'none', why: 'It has no volume.' };
+
     const why = lastRun ? 'It was not in the last backup.' : 'No backup of volumes has finished; the setting backup.volumes turns them on.';
     return { tone: 'wait', word: 'none', why, consistentAt };
   };

@@ -2,8 +2,10 @@
 
 import { useMemo } from 'preact/hooks';
 import { useObjects, useRows } from '../api/live';
+import { useProblems } from '../api/problems';
 import { type Summaries, useSummaries } from '../api/summary';
 import { type PodRow, podReader } from '../model/pod';
+import { unconfirmedNodes } from '../model/problems';
 import { isLarge, worstNodes } from '../model/summary';
 import { MastersPart } from '../parts/masters';
 import { Legend, NodeBox } from '../parts/node_box';
@@ -17,18 +19,19 @@ const MAX_LISTED_NODES = 12;
 export function Overview() {
   const within = scope.value ? `/api/v1/namespaces/${encodeURIComponent(scope.value)}` : '/api/v1';
   const summaries = useSummaries(within);
+  const problems = useProblems();
   // Without a quorum the summaries never arrive, and the problems say why.
   const hasArrived = summaries && (!summaries.isStale || summaries.pods.value || summaries.nodes.value);
 
   return (
     <div class="overview">
       <h1 class="hidden">Overview</h1>
-      <Problems />
+      <Problems received={problems} />
       <MastersPart />
       {hasArrived && (
         <section aria-labelledby="nodes-title">
           <h2 id="nodes-title">Nodes and pods</h2>
-          {isLarge(summaries.pods.value, summaries.nodes.value) ? <Summarized {...summaries} /> : <Drawn within={within} />}
+          {isLarge(summaries.pods.value, summaries.nodes.value) ? <Summarized {...summaries} /> : <Drawn within={within} unconfirmed={unconfirmedNodes(problems)} />}
         </section>
       )}
     </div>
@@ -58,7 +61,7 @@ function Summarized({ pods, nodes, isStale }: Summaries) {
 }
 
 /** A small cluster: every node with its pods, kept current by watches. */
-function Drawn({ within }: { within: string }) {
+function Drawn({ within, unconfirmed }: { within: string; unconfirmed: Set<string> }) {
   const pods = useRows(`${within}/pods`);
   const nodes = useObjects('/api/v1/nodes');
   void nodes.changes.value;
@@ -78,7 +81,7 @@ function Drawn({ within }: { within: string }) {
       <Refusal of={pods.refusal.value} what="pods in all namespaces; select a namespace above" />
       <div class={nodes.isStale || pods.isStale ? 'boxes stale' : 'boxes'}>
         {[...names, ...others].map((name) => (
-          <NodeBox key={name} name={name} node={nodes.rows.get(name)?.object} seen={!nodes.refusal.value} pods={placed.get(name) ?? NONE} />
+          <NodeBox key={name} name={name} node={nodes.rows.get(name)?.object} seen={!nodes.refusal.value} isUnconfirmed={unconfirmed.has(name)} pods={placed.get(name) ?? NONE} />
         ))}
         {placed.has('') && <NodeBox name="" seen={false} pods={placed.get('')!} />}
       </div>

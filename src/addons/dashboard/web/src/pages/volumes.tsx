@@ -5,6 +5,7 @@ import { useObjects } from '../api/live';
 import { masters, mastersRefused, mastersStale } from '../api/masters';
 import { json } from '../api/request';
 import { Refused, words } from '../api/status';
+import { type NodeState, stateOf } from '../model/node';
 import { span } from '../model/time';
 import { type ClaimRow, claimRows, type Listing } from '../model/volumes';
 import { Age } from '../parts/age';
@@ -50,16 +51,24 @@ function Claims() {
   const within = scope.value ? `/api/v1/namespaces/${encodeURIComponent(scope.value)}` : '/api/v1';
   const claims = useObjects(`${within}/persistentvolumeclaims`);
   const volumes = useObjects('/api/v1/persistentvolumes');
+  const nodes = useObjects('/api/v1/nodes');
   const { listing, refusal } = useListing();
   void claims.changes.value;
   void volumes.changes.value;
+  void nodes.changes.value;
 
-  const known = volumes.state.value === 'live' && !volumes.refusal.value ? [...volumes.rows.values()].map((item) => item.object) : undefined;
+  const stateOfNode = (name: string): NodeState | 'not found' | undefined => {
+    const node = nodes.rows.get(name)?.object;
+    return node ? stateOf(node) : nodes.state.value === 'live' ? 'not found' : undefined;
+  };
+
+  // While the master is away, the last known volumes still say where the data is.
+  const known = ['live', 'cut'].includes(volumes.state.value) ? [...volumes.rows.values()].map((item) => item.object) : undefined;
   const rows = claimRows([...claims.rows.values()].map((item) => item.object), known, listing);
   return (
     <section>
       <h2>Claims</h2>
-      <StaleNotice isStale={claims.isStale || volumes.isStale} />
+      <StaleNotice isStale={claims.isStale || volumes.isStale || nodes.isStale} />
       <Refusal of={claims.refusal.value} what={scope.value ? 'claims' : 'claims in all namespaces; select a namespace above'} />
       <Refusal of={volumes.refusal.value ?? refusal} what="volumes and their backups" />
       {claims.state.value === 'loading' && <p class="waiting">Loading…</p>}
@@ -67,9 +76,9 @@ function Claims() {
       {rows.length > 0 && (
         <table>
           <thead>
-            <tr>{['Claim', 'Namespace', 'Status', 'Class', 'Size', 'Node', 'Last backup', 'Age of consistent copy'].map((title) => <th key={title}>{title}</th>)}</tr>
+            <tr>{['Claim', 'Namespace', 'Status', 'Class', 'Size', 'Node', 'Last backup', 'Consistent copy'].map((title) => <th key={title}>{title}</th>)}</tr>
           </thead>
-          <tbody>{rows.slice(0, MAX_ROWS).map((row) => <Claim key={`${row.namespace}/${row.name}`} of={row} />)}</tbody>
+          <tbody>{rows.slice(0, MAX_ROWS).map((row) => <Claim key={`${row.namespace}/${row.name}`} of={row} nodeState={stateOfNode(row.node)} />)}</tbody>
         </table>
       )}
       {rows.length > MAX_ROWS && <p class="empty">Showing {MAX_ROWS} of {rows.length} claims, those with a failed backup first. Select a namespace above.</p>}
@@ -77,7 +86,8 @@ function Claims() {
   );
 }
 
-function Claim({ of }: { of: ClaimRow }) {
+/** Without a `nodeState`, the user may not list nodes. */
+function Claim({ of, nodeState }: { of: ClaimRow; nodeState?: string }) {
   const { tone, word, why, consistentAt } = of.backup;
   return (
     <tr>
@@ -86,9 +96,12 @@ function Claim({ of }: { of: ClaimRow }) {
       <td>{of.phase}</td>
       <td>{of.storageClass}</td>
       <td>{of.size}</td>
-      <td>{of.node && <a href={to({ page: 'nodes', name: of.node })}>{of.node}</a>}</td>
-      <td><Mark tone={tone} /> {word}{why && <p class="quiet">{why}</p>}</td>
-      <td>{consistentAt && <Age time={consistentAt} />}</td>
+      <td>
+        {of.node && <a href={to({ page: 'nodes', name: of.node })}>{of.node}</a>}
+        {of.node && nodeState && nodeState !== 'Ready' && <p><Mark tone="bad" /> {nodeState}</p>}
+      </td>
+      <td class="backup"><Mark tone={tone} /> {word}{why && <p class="quiet">{why}</p>}</td>
+      <td>{consistentAt && <><Age time={consistentAt} /> old</>}</td>
     </tr>
   );
 }

@@ -56,7 +56,9 @@ export function Logs({ pod }: { pod: Thing }) {
     kept.current = [];
     if (box.current) box.current.textContent = '';
     const read = async () => {
+      say('Connecting…');
       for (;;) {
+        let failure = 'Connection lost';
         const from = reader.resume();
         const query = new URLSearchParams({
           container: chosen,
@@ -67,16 +69,17 @@ export function Logs({ pod }: { pod: Thing }) {
         });
         const path = `/api/v1/namespaces/${encodeURIComponent(namespace)}/pods/${encodeURIComponent(name)}/log?${query}`;
         try {
-          say(follows ? 'Following logs.' : '');
           const answer = await request(path, { accept: '*/*', signal: whileHeard(stop.signal) });
+          say(follows ? 'Following logs.' : '');
           for await (const some of lines(answer)) add(reader.read(some));
           if (!follows) return;
         } catch (error) {
           if (stop.signal.aborted) return;
           if (error instanceof Refused && !error.passes) return say(words(error));
+          if (error instanceof Refused && error.isFromMaster) failure = words(error);
         }
         if (stop.signal.aborted) return;
-        say('Connection lost. The log resumes after reconnecting.');
+        say(`${failure}. The log resumes after reconnecting.`);
         await recovered();
       }
     };

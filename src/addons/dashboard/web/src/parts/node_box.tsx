@@ -2,7 +2,8 @@
 
 import { useMemo, useState } from 'preact/hooks';
 import { draw, hit, MOST } from '../model/drawing';
-import { at, list, text, type Thing } from '../model/object';
+import { stateOf } from '../model/node';
+import { at, type Thing } from '../model/object';
 import type { Health, PodRow } from '../model/pod';
 import { go, to } from '../state';
 import { Mark } from './mark';
@@ -15,10 +16,12 @@ interface Props {
   node?: Thing;
   /** The user sees nodes. */
   seen: boolean;
+  /** The leader has not heard from it yet, whatever its object says. */
+  isUnconfirmed?: boolean;
   pods: PodRow[];
 }
 
-export function NodeBox({ name, node, seen, pods }: Props) {
+export function NodeBox({ name, node, seen, isUnconfirmed, pods }: Props) {
   const [pointed, setPointed] = useState(-1);
   const sorted = useMemo(() => pods.sort((a, b) => (a.row.key < b.row.key ? -1 : 1)), [pods]);
   const picture = useMemo(() => draw(sorted.map((pod) => pod.health)), [sorted]);
@@ -32,7 +35,7 @@ export function NodeBox({ name, node, seen, pods }: Props) {
   return (
     <article class={`node ${name ? '' : 'unplaced'}`}>
       <h3>{name ? <a href={to({ page: 'nodes', name })}>{name}</a> : 'Unscheduled'}</h3>
-      {seen && <State node={node} />}
+      {seen && <State node={node} isUnconfirmed={isUnconfirmed} />}
       <svg
         width={picture.columns * picture.cell}
         height={picture.height}
@@ -57,12 +60,15 @@ function counted(pods: PodRow[]): string {
   return all.filter(([count]) => count).map(([count, word]) => `${count} ${word}`).join(', ');
 }
 
-function State({ node }: { node?: Thing }) {
+function State({ node, isUnconfirmed }: Pick<Props, 'node' | 'isUnconfirmed'>) {
   if (!node) return <p class="state"><Mark tone="off" /> Node not found</p>;
-  const ready = list(node, 'status', 'conditions').find((one) => text(one, 'type') === 'Ready');
-  const well = text(ready, 'status') === 'True';
+
+  const state = stateOf(node);
+  const well = state === 'Ready';
+  if (well && isUnconfirmed) return <p class="state"><Mark tone="wait" /> Unknown</p>;
+
   const closed = at(node, 'spec', 'unschedulable') === true;
-  const word = [well ? 'Ready' : text(ready, 'status') === 'Unknown' ? 'Unknown' : 'NotReady', closed && 'SchedulingDisabled'];
+  const word = [state, closed && 'SchedulingDisabled'];
   return <p class="state"><Mark tone={!well ? 'bad' : closed ? 'wait' : 'good'} /> {word.filter(Boolean).join(', ')}</p>;
 }
 

@@ -1,15 +1,17 @@
 /** The masters' list of problems, or the statement that there are none. */
 
-import { useProblems } from '../api/problems';
-import { type Problem, routeOf, verdictOf } from '../model/problems';
+import { loss } from '../api/link';
+import { type Problem, type Received, routeOf, verdictOf } from '../model/problems';
 import { now, scope, to } from '../state';
 import { Age } from './age';
 import { Mark } from './mark';
 
 const SHOWN = 8;
 
-export function Problems() {
-  const verdict = verdictOf(useProblems(), now.value, scope.value);
+export function Problems({ received }: { received: Received }) {
+  // A request to a dead machine takes long to fail, and the banner knows already.
+  const failure = received.failure ?? (loss.value && !received.list ? `The master ${loss.value.why}` : undefined);
+  const verdict = verdictOf({ ...received, failure }, now.value, scope.value);
   if (verdict.state === 'loading') return <p class="waiting">Loading…</p>;
 
   const { problems, omitted } = verdict;
@@ -27,7 +29,7 @@ export function Problems() {
         {verdict.state === 'unknown' && (
           <li>
             <Mark tone="wait" />
-            <div><strong>Cluster state unknown</strong><p>{verdict.why.replace(/\.?$/, '.')} Anything below may be out of date.</p></div>
+            <div><strong>Cluster state unknown</strong><p>{sentence(verdict.why)} Anything below may be out of date.</p></div>
           </li>
         )}
         {entries.slice(0, SHOWN)}
@@ -37,6 +39,10 @@ export function Problems() {
       {unchecked && <p class="quiet">{unchecked}</p>}
     </section>
   );
+}
+
+function sentence(text: string): string {
+  return text.replace(/^./, (first) => first.toUpperCase()).replace(/\.?$/, '.');
 }
 
 function Entry({ of }: { of: Problem }) {

@@ -10,6 +10,7 @@ export function Shell({ pod }: { pod: Thing }) {
   const [chosen, choose] = useState(running[0]?.name ?? '');
   const firstRunning = running[0]?.name;
   const [ended, setEnded] = useState('');
+  const [isOpen, setOpen] = useState(false);
   const [round, again] = useState(0);
   const box = useRef<HTMLDivElement>(null);
 
@@ -23,13 +24,17 @@ export function Shell({ pod }: { pod: Thing }) {
     let close: (() => void) | undefined;
     let left = false;
     setEnded('');
+    setOpen(false);
     const path = `/api/v1/namespaces/${encodeURIComponent(namespace)}/pods/${encodeURIComponent(name)}`;
     import('./terminal')
       .then(({ open }) => {
         if (left || !box.current) return;
         close = open(box.current, (terminal) => {
           const session = openShell(path, chosen, {
-            opened: () => session.resize(terminal.cols, terminal.rows),
+            opened: () => {
+              setOpen(true);
+              session.resize(terminal.cols, terminal.rows);
+            },
             output: (bytes) => terminal.write(bytes),
             ended: (why) => left || setEnded(why),
           });
@@ -53,6 +58,7 @@ export function Shell({ pod }: { pod: Thing }) {
     <div class="shell">
       <div class="tools">
         {offered.length > 1 && <ContainerChoice all={offered} value={chosen} choose={choose} />}
+        {!isOpen && !ended && <span class="quiet" role="status">Connecting…</span>}
         {ended && <span role="alert">{ended} <button type="button" onClick={() => again(round + 1)}>Reconnect</button></span>}
       </div>
       <div class="screen" ref={box} key={`${chosen} ${round}`} />
