@@ -93,7 +93,7 @@ impl OperationWatch {
         let Credentials { certificate, headers, path } = &self.credentials;
         let view = handler.api.store().view();
 
-        let user = handler.api.access().authenticate_request(view, certificate, headers, path).await.ok()?;
+        let user = handler.api.access().authenticate_request(&view, certificate, headers, path).await.ok()?;
         let impersonated = impersonated_user(headers, |attributes| handler.authorize(&user, attributes)).ok()?;
         let user = impersonated.unwrap_or(user);
 

@@ -7,7 +7,7 @@ use crate::check::upgrade::snapshot::Snapshot;
 pub(super) const RULE: Rule = Rule { reads: &[], judge };
 
 /// The subject, what changes for it, and the remedy.
-const CHANGES: [(&str, &str, &str); 12] = [
+const CHANGES: &[(&str, &str, &str)] = &[
     (
         "clients' scripts",
         "the items of a list have no `kind` and `apiVersion`, also for a request without `User-Agent`",
@@ -52,6 +52,11 @@ const CHANGES: [(&str, &str, &str); 12] = [
         "Write raftsman_gateway, raftsman_reconciler and raftsman_resources in RAFTSMAN_LOG.",
     ),
     (
+        "nodes' kernels",
+        "a tenant's new pods do not start without the modules nft_limit and nft_connlimit",
+        "Install both on every node that runs tenants' pods.",
+    ),
+    (
         "images",
         "a WORKDIR that no layer contains is created for root, and no longer for the container's user",
         "Create the directory in the image. Docker and BuildKit do that by themselves.",
@@ -59,5 +64,5 @@ const CHANGES: [(&str, &str, &str); 12] = [
 ];
 
 fn judge(_: &Snapshot) -> Vec<Entry> {
-    CHANGES.into_iter().map(|(subject, text, remedy)| Problem::unknown(text, remedy).about(subject)).collect()
+    CHANGES.iter().map(|&(subject, text, remedy)| Problem::unknown(text, remedy).about(subject)).collect()
 }
