@@ -265,7 +265,8 @@ impl Manager {
     /// A pod counts as stopped only if its marker is known to be gone.
     pub(super) fn forget_stopped_pods(&self) {
         for pod in self.pods().into_iter().filter(|pod| matches!(self.marker(pod).try_exists(), Ok(false))) {
-            let saved = self.update_table(|table| table.values_mut().for_each(|entry| drop(entry.pods.remove(&pod))));
+            let saved = self
+                .update_table(|table| table.values_mut().for_each(|entry| entry.pods.retain(|other| *other != pod)));
             if let Err(error) = saved.and(VolumeLease::remove(&self.config.lease_dir, &pod)) {
                 tracing::warn!(pod, %error, "failed to remove a pod's volume lease");
             }

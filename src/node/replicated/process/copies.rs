@@ -26,8 +26,10 @@ impl Process {
             is_new
         });
 
+        // The task may end, and remove its entry, at once.
+        let mut copies = self.copies.lock();
         let task = task::spawn(self.clone().reopen_after_failures(name.to_owned()));
-        self.copies.lock().insert(name.to_owned(), AbortOnDropHandle::new(task));
+        copies.insert(name.to_owned(), AbortOnDropHandle::new(task));
     }
 
     async fn reopen_after_failures(self: Arc<Self>, name: String) {

@@ -10,7 +10,7 @@ use crate::command::selection::ROOT;
 use crate::plan::LocalCluster;
 use anyhow::{Context, bail};
 use raftsman_api::lineage::data_dir::STAMP_FILE;
-use raftsman_api::replicated::MOUNTS_DIR;
+use raftsman_api::replicated::{COPIES_DIR, MOUNTS_DIR};
 use raftsman_cli::machine::{PLAN_FILE, mount_points, real_path, unmount_matching};
 use raftsman_config::{LOG_STORE_DIRECTORY, NODE_SECRETS_KEY_FILE, key_dir_beside};
 use std::io::ErrorKind;
@@ -166,7 +166,10 @@ pub fn unmount_host(dir: &Path) -> Vec<anyhow::Error> {
 fn is_hosts_mount(host_dir: &Path, mount_point: &Path) -> bool {
     mount_point.strip_prefix(host_dir).is_ok_and(|path| {
         let is_below_node = path.starts_with("node") && path != Path::new("node");
-        path.starts_with("kubelet") || (is_below_node && !path.starts_with(VOLUMES_DIR))
+        path.starts_with("kubelet")
+            || (is_below_node
+                && !path.starts_with(VOLUMES_DIR)
+                && !path.starts_with(Path::new("node").join(COPIES_DIR)))
     })
 }
 

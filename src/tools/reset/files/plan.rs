@@ -129,7 +129,11 @@ fn kubelet_entries(host: &Host) -> Vec<PathBuf> {
 fn node_mounts(host: &Host) -> Mounts {
     let mut mounts = Mounts::default();
     if host.is_node() {
-        let dirs = host.pod_dirs().into_iter().chain(kubelet_entries(host)).chain([host.node_dir().join(FAULT_DISKS)]);
+        let dirs = host
+            .pod_dirs()
+            .into_iter()
+            .chain(kubelet_entries(host))
+            .chain([FAULT_DISKS, MOUNTS_DIR].map(|name| host.node_dir().join(name)));
         dirs.filter(|dir| !dir.is_symlink()).for_each(|dir| mounts.add_below(&dir));
         if !has_real_kubelet(host) {
             mounts.add_self_bind(&host.kubelet_dir);

@@ -36,7 +36,7 @@ pub(super) fn read_nodes(view: &View) -> Nodes<'_> {
     nodes.collect()
 }
 
-impl<'a> NodeFacts<'a> {
+impl NodeFacts<'_> {
     /// Why the node cannot take a new copy, if so. It completes "node NAME ...".
     pub fn obstacle(&self, size: u64) -> Option<String> {
         match self.storage {
@@ -72,7 +72,7 @@ pub(super) fn choose<'a>(
 
     let best = spares.max_by_key(|(name, node)| {
         let room = node.storage.and_then(|storage| storage.max_size.checked_ilog2());
-        (std::cmp::Reverse(copies_in(node.zone)), room, objects::hash(&[name, volume]))
+        (std::cmp::Reverse(copies_in(node.zone)), room, objects::hash(&[**name, volume]))
     });
     best.map(|(name, _)| *name)
 }

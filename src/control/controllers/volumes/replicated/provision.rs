@@ -78,7 +78,7 @@ pub(in crate::volumes) fn create(
 
     let name = provision::name(object);
     let nodes = read_nodes(view);
-    let selected = selected.filter(|node| nodes.get(node).is_some_and(|node| node.obstacle(size).is_none()));
+    let selected = selected.filter(|node| nodes.get(*node).is_some_and(|node| node.obstacle(size).is_none()));
 
     let mut chosen: Vec<&str> = selected.into_iter().collect();
     while chosen.len() < COPIES {

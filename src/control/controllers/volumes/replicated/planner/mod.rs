@@ -14,7 +14,9 @@ mod membership;
 
 use super::facts::Facts;
 use super::placement::choose;
-use raftsman_api::replicated::{COPIES, CopyId, CopyReport, CopyState, Group, Member, Operation, Record, Scrub, Task};
+use raftsman_api::replicated::{
+    COPIES, CopyId, CopyReport, CopyState, Group, Member, NodeStorage, Operation, Record, Scrub, Task,
+};
 
 /// How long a node that has failed to create a copy is passed over.
 const REFUSAL_SECONDS: i64 = 60;
@@ -128,9 +130,12 @@ impl<'a> Planner<'a> {
             }
         }
 
-        let have_reported =
-            self.record.nodes.keys().all(|node| !self.facts.is_ready(node) || self.report(node).is_some());
-        if self.record.lineage.is_some() || !have_reported {
+        // An adoption does not wait for lost nodes, because the volume may need a recovery from its last copy.
+        let facts = self.facts;
+        let is_new = self.record.is_new;
+        let is_awaited = |node: &str| if is_new { facts.nodes.contains_key(node) } else { facts.is_ready(node) };
+        let have_reported = self.record.nodes.keys().all(|node| !is_awaited(node) || facts.reports.contains_key(node));
+        if self.record.lineage.is_some() || !have_reported || (is_new && self.outdated_node().is_some()) {
             return;
         }
 
@@ -189,13 +194,25 @@ impl<'a> Planner<'a> {
             .or_else(|| self.scrub(&group))
     }
 
+    /// A node that has not listed its orphans since a restore. The record of a new volume may be older than a group that
+    /// has since moved there.
+    fn outdated_node(&self) -> Option<&'a str> {
+        let facts = self.facts;
+        let is_outdated = |storage: &NodeStorage| storage.cluster_epoch != facts.cluster_epoch;
+
+        facts.nodes.iter().find(|(_, node)| node.storage.is_some_and(is_outdated)).map(|(name, _)| *name)
+    }
+
     fn found_group(&mut self) -> Option<Task> {
         if !self.record.is_new {
             return None;
         }
 
         let facts = self.facts;
-        let is_absent = |node: &str| facts.reports.get(node).is_none_or(|report| report.state == CopyState::Absent);
+        let is_absent = |node: &str| match facts.reports.get(node) {
+            Some(report) => report.state == CopyState::Absent,
+            None => !facts.nodes.contains_key(node),
+        };
         let unfit: Vec<String> = self
             .record
             .nodes
@@ -216,11 +233,7 @@ impl<'a> Planner<'a> {
             self.record.nodes.insert(spare.to_owned(), Default::default());
         }
 
-        // This record may be older than a group that has since moved to other nodes.
-        let mut nodes = facts.nodes.iter();
-        let outdated =
-            nodes.find(|(_, node)| node.storage.is_some_and(|storage| storage.cluster_epoch != facts.cluster_epoch));
-        if let Some((node, _)) = outdated {
+        if let Some(node) = self.outdated_node() {
             self.notes.push(format!(
                 "node {node} has not reported its copies since the restore; start it, or delete the Node"
             ));
