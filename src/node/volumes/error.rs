@@ -9,6 +9,7 @@ use crate::local_path::DirectoryError;
 use crate::nfs::NfsError;
 use nix::errno::Errno;
 use raftsman_api::faults::DISK_ANNOTATION;
+use raftsman_api::taints::OUT_OF_SERVICE;
 use raftsman_node_objects::pod::{DownwardError, ExpansionTooLong};
 use raftsman_runtime::interface::RuntimeError;
 use raftsman_util::panic_guard::Panicked;
@@ -35,6 +36,8 @@ pub enum VolumeError {
     Fencing(#[from] FencingError),
     #[error(transparent)]
     Directory(#[from] DirectoryError),
+    #[error(transparent)]
+    Replicated(#[from] raftsman_node_replicated::MountError),
     #[error(transparent)]
     Git(#[from] GitError),
     #[error(transparent)]
@@ -118,6 +121,8 @@ pub enum InvalidVolume {
     VolumeMode { volume: String, mode: &'static str, field: &'static str },
     #[error("volume {volume:?} is not a block device: use volumeMounts")]
     NotBlockDevice { volume: String },
+    #[error("mountOptions {options:?} are not supported; use only those of a bind mount, such as noatime")]
+    MountOptions { options: String },
     #[error("volumeHandle {handle:?} is not a plain name")]
     Handle { handle: String },
     #[error(
@@ -173,12 +178,12 @@ pub enum NotReady {
     HeldByOrphan { namespace: String, name: String },
     #[error(
         "the volume is ReadWriteOnce, and the orphaned pod with UID {uid} still uses it on node {node}; end that pod with \
-         `raftsman orphans remove-pod`, or delete the Node if its machine is off"
+         `raftsman orphans remove-pod`, or, if its machine is off, run `kubectl taint node {node} {OUT_OF_SERVICE}=:NoExecute`"
     )]
     HeldOnNode { node: String, uid: String },
     #[error(
-        "the volume is ReadWriteOnce, and node {node} has not reported its orphaned pods since the restore; start it, or \
-         delete the Node if its machine is off"
+        "the volume is ReadWriteOnce, and node {node} has not reported its orphaned pods since the restore; start it, or, \
+         if its machine is off, run `kubectl taint node {node} {OUT_OF_SERVICE}=:NoExecute`"
     )]
     OrphansUnknown { node: String },
     #[error("waiting for the removed pod with UID {uid} to stop, because it still uses this ReadWriteOnce volume")]

@@ -5,6 +5,7 @@ use crate::host::{DEFAULT_KUBELET_DIR, Host, entries, name_of};
 use crate::mounts::Mounts;
 use raftsman_api::lineage::data_dir::{RECORD_FILE, STAMP_FILE};
 use raftsman_api::lineage::history::LINEAGE_FILE;
+use raftsman_api::replicated::{COPIES_DIR, MOUNTS_DIR, PROCESS_DIR};
 use raftsman_cli::machine::{LocalClusterIdentity, real_path};
 use raftsman_config::{NODE_SECRETS_KEY_FILE, key_dir_beside, lease_page_path};
 use std::path::{Path, PathBuf};
@@ -26,8 +27,10 @@ const STORE_ENTRIES: [&str; 12] = [
     "lineage",
 ];
 /// In `DATA_DIR/node`, besides the pods and local volumes.
-const NODE_ENTRIES: [&str; 16] = [
+const NODE_ENTRIES: [&str; 18] = [
     LINEAGE_FILE,
+    MOUNTS_DIR,
+    PROCESS_DIR,
     "populated",
     "desired",
     "faults",
@@ -54,7 +57,7 @@ const KUBELET_ENTRIES: [&str; 6] =
 /// Files that a real kubelet writes into its directory, and raftsman does not.
 const KUBELET_MARKERS: [&str; 4] = ["cpu_manager_state", "memory_manager_state", "kubeadm-flags.env", "kubeconfig"];
 /// Each may also have a suffix, such as `.new`.
-const PKI_FILES: [&str; 9] = [
+const PKI_FILES: [&str; 10] = [
     RECORD_FILE,
     NODE_SECRETS_KEY_FILE,
     "ca.crt",
@@ -63,6 +66,7 @@ const PKI_FILES: [&str; 9] = [
     "host.crt",
     "host.key",
     "disk.key",
+    "network-key",
     "masters.json",
 ];
 /// Written beside the configuration by `raftsman deploy`.
@@ -125,7 +129,11 @@ fn kubelet_entries(host: &Host) -> Vec<PathBuf> {
 fn node_mounts(host: &Host) -> Mounts {
     let mut mounts = Mounts::default();
     if host.is_node() {
-        let dirs = host.pod_dirs().into_iter().chain(kubelet_entries(host)).chain([host.node_dir().join(FAULT_DISKS)]);
+        let dirs = host
+            .pod_dirs()
+            .into_iter()
+            .chain(kubelet_entries(host))
+            .chain([FAULT_DISKS, MOUNTS_DIR].map(|name| host.node_dir().join(name)));
         dirs.filter(|dir| !dir.is_symlink()).for_each(|dir| mounts.add_below(&dir));
         if !has_real_kubelet(host) {
             mounts.add_self_bind(&host.kubelet_dir);
@@ -212,7 +220,7 @@ impl Planner<'_> {
     /// Like [`Self::can_delete`]. Of a symlink only the link is deleted, so its target is reported.
     fn claim(&mut self, path: &Path) -> bool {
         let can_delete = self.can_delete(path);
-        if can_delete && path.is_symlink() && path.exists() {
+        if can_delete && path.is_symlink() && path.exists() && !self.plan.deleted.contains(&real_path(path)) {
             self.keep(&real_path(path), "the target of a symbolic link");
         }
         can_delete
@@ -313,7 +321,8 @@ impl Planner<'_> {
 
     fn node(&mut self, delete_volumes: bool) {
         // The page is named after the path as configured.
-        self.delete([lease_page_path(&self.host.config.data_dir.join("node"))]);
+        let lease_page = lease_page_path(&self.host.config.data_dir.join("node"));
+        self.delete([raftsman_config::volume_lease_dir(&lease_page), lease_page]);
         let dir = self.host.node_dir();
         if !self.can_enter(&dir) {
             return;
@@ -323,6 +332,7 @@ impl Planner<'_> {
 
         let fault_disks = dir.join(FAULT_DISKS);
         self.volumes(dir.join("local-path"), delete_volumes);
+        self.volumes(dir.join(COPIES_DIR), delete_volumes);
         // Volumes link into their fault disks, which are planned next.
         self.plan.kept.retain(|path, _| !path.starts_with(&fault_disks));
         self.volumes(fault_disks, delete_volumes);
