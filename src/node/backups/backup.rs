@@ -305,7 +305,9 @@ impl Backup<'_> {
             self.replicated.iter().flat_map(|(_, volume)| volume.manager.users(&volume.name)).collect();
 
         let cache = self.node.cache.read();
-        uids.extend(self.sources.iter().flat_map(|source| self.node.volumes.pods_of_directory(&source.directory, &cache)));
+        uids.extend(
+            self.sources.iter().flat_map(|source| self.node.volumes.pods_of_directory(&source.directory, &cache)),
+        );
         uids
     }
 

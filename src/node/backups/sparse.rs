@@ -153,7 +153,9 @@ fn largest(counts: BTreeMap<Match, u64>) -> Vec<Match> {
 /// JSON has the replacement character for bytes that are not UTF-8, so such a path is not the file's.
 fn is_in_volume(path: &str) -> bool {
     let is_plain = |rest: &Path| rest.components().all(|part| matches!(part, Component::Normal(_)));
-    path.starts_with(VOLUME) && Path::new(path).strip_prefix(VOLUME).is_ok_and(is_plain) && !path.contains(char::REPLACEMENT_CHARACTER)
+    path.starts_with(VOLUME)
+        && Path::new(path).strip_prefix(VOLUME).is_ok_and(is_plain)
+        && !path.contains(char::REPLACEMENT_CHARACTER)
 }
 
 async fn write_file(mut dump: Process, target: &Path, node: TreeNode) -> Result<(), JobError> {

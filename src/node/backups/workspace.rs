@@ -53,7 +53,11 @@ impl Workspace {
 
     /// A restic command for the repository of the job's volume with this index. It sees `source` as [`VOLUME`].
     pub(crate) fn restic(&self, index: usize, volume: &JobVolume, source: Option<&Path>) -> Result<Command, JobError> {
-        self.jail(index, volume, source.map(|source| Bind { source: source.into(), target: VOLUME.into(), is_writable: false }))
+        self.jail(
+            index,
+            volume,
+            source.map(|source| Bind { source: source.into(), target: VOLUME.into(), is_writable: false }),
+        )
     }
 
     /// A restic command for the job's only volume that can write to `target`, as [`VOLUME`].

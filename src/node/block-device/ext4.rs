@@ -35,6 +35,6 @@ pub(crate) fn format(device: &Path) -> io::Result<()> {
     run_mkfs(|command| command.args(options).arg(format!("-b{BLOCK_SIZE}")).arg(device))
 }
 
-pub(crate) fn mount(device: &Path, target: &Path) -> nix::Result<()> {
-    nix::mount::mount(Some(device), target, Some("ext4"), MsFlags::MS_NODEV, Some("errors=remount-ro"))
+pub(crate) fn mount(device: &Path, target: &Path, flags: MsFlags) -> nix::Result<()> {
+    nix::mount::mount(Some(device), target, Some("ext4"), flags | MsFlags::MS_NODEV, Some("errors=remount-ro"))
 }

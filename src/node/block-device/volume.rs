@@ -7,7 +7,7 @@ use crate::keeper::{self, KeeperCommand};
 use crate::loop_device::LoopDevice;
 use crate::store::BLOCK_SIZE;
 use nix::errno::Errno;
-use nix::mount::{MntFlags, umount2};
+use nix::mount::{MntFlags, MsFlags, umount2};
 use raftsman_sys as sys;
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io;
@@ -97,6 +97,15 @@ impl Volume {
 
     /// Mounts the file system at [`Self::mount_point`], unless it is mounted there.
     pub fn mount(&self) -> Result<(), Error> {
+        self.mount_with(MsFlags::empty())
+    }
+
+    /// Like [`Self::mount`]. ext4 still writes to the store, to replay its journal.
+    pub fn mount_read_only(&self) -> Result<(), Error> {
+        self.mount_with(MsFlags::MS_RDONLY)
+    }
+
+    fn mount_with(&self, flags: MsFlags) -> Result<(), Error> {
         if self.open_root()?.is_some() {
             return Ok(());
         }
@@ -105,7 +114,7 @@ impl Volume {
         let target = self.mount_point();
         DirBuilder::new().recursive(true).mode(0o700).create(&target).context("create", &target)?;
 
-        ext4::mount(&device.path, &target).context("mount ext4 on", &target)
+        ext4::mount(&device.path, &target, flags).context("mount ext4 on", &target)
     }
 
     /// Leaves a consistent file system in the store, and blocks its writers until [`Self::thaw`], even if the caller dies.

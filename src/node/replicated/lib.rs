@@ -15,4 +15,4 @@ mod manager;
 pub mod process;
 mod protocol;
 
-pub use manager::{Manager, MountError, Reporter};
+pub use manager::{Manager, MountError, Reporter, RestoreMount, SnapshotDevice, SnapshotImage};

@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::IpAddr;
-use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use std::path::PathBuf;
+use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixStream;
 
 /// Leaves room for a mount's ID in a file name.
@@ -27,6 +28,9 @@ pub(crate) enum Request {
     Run { volume: String, operation: Operation },
     /// Releases an attachment that no pod uses, without waiting for its lease. Response: `()`.
     Detach { volume: String, attachment: AttachmentId },
+    /// Serves a snapshot to the device in this directory. Two responses: the holder's node, if any, once the snapshot has
+    /// begun; and `()` after the agent's side is shut down, unless a read has failed.
+    Snapshot { volume: String, device: PathBuf },
 }
 
 /// All that the process must know to work without the agent.
@@ -97,7 +101,7 @@ pub(crate) async fn send(stream: &mut UnixStream, message: &impl Serialize) -> i
     stream.write_all(&line).await
 }
 
-pub(crate) async fn receive<T: DeserializeOwned>(stream: &mut UnixStream) -> io::Result<T> {
+pub(crate) async fn receive<T: DeserializeOwned>(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<T> {
     let mut line = String::new();
     if BufReader::new(stream).read_line(&mut line).await? == 0 {
         return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the connection was closed"));

@@ -6,7 +6,7 @@
 use k8s_openapi::api::core::v1::{Node, PersistentVolume};
 use raftsman_api::replicated::{CopyReport, CopyState, Health, NodeStorage, RESTORE_USER, Record, Scrub};
 use raftsman_reconciler::objects::{self, NODES};
-use raftsman_state::View;
+use raftsman_state::{Object, View};
 use std::collections::BTreeMap;
 
 /// Each node of the cluster, with what it last said about its copies.
@@ -24,7 +24,7 @@ pub(super) enum RestoreStep {
 }
 
 pub(super) fn read_nodes(view: &View) -> Nodes {
-    let storage = |object| objects::decode::<Node>(object).and_then(|node| NodeStorage::of(&node));
+    let storage = |object: &Object| objects::decode::<Node>(object).and_then(|node| NodeStorage::of(&node));
     view.list(&NODES, None).map(|object| (object.key.name().to_owned(), storage(object))).collect()
 }
 
@@ -106,10 +106,13 @@ mod tests {
 
     /// `states` are those of n1 and n2, as far as they have reported. n3 last reported in `other_epoch`.
     fn step(record: &Record, states: &[CopyState], other_epoch: u64) -> RestoreStep {
-        let report = |state: &CopyState| CopyReport { cluster_epoch: EPOCH, state: state.clone(), ..CopyReport::default() };
+        let report =
+            |state: &CopyState| CopyReport { cluster_epoch: EPOCH, state: state.clone(), ..CopyReport::default() };
         let reports: BTreeMap<&str, CopyReport> = ["n1", "n2"].into_iter().zip(states.iter().map(report)).collect();
-        let annotations = json!({ RECORD_ANNOTATION: record.annotation(), REPORTS_ANNOTATION: json!(reports).to_string() });
-        let volume = serde_json::from_value(json!({ "metadata": { "name": "v", "annotations": annotations } })).unwrap();
+        let annotations =
+            json!({ RECORD_ANNOTATION: record.annotation(), REPORTS_ANNOTATION: json!(reports).to_string() });
+        let volume =
+            serde_json::from_value(json!({ "metadata": { "name": "v", "annotations": annotations } })).unwrap();
 
         let node = |(name, cluster_epoch): (&str, u64)| {
             (name.to_owned(), Some(NodeStorage { cluster_epoch, ..NodeStorage::default() }))

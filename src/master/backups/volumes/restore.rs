@@ -99,7 +99,11 @@ impl Leader {
     }
 
     /// Waits until a node can write the files. Returns `None` if the volume is known to have data.
-    async fn choose_node(&self, restore: &PendingRestore, status: &mut RestoreStatus) -> Result<Option<String>, VolumeError> {
+    async fn choose_node(
+        &self,
+        restore: &PendingRestore,
+        status: &mut RestoreStatus,
+    ) -> Result<Option<String>, VolumeError> {
         if restore.volume.attachment.is_none() {
             return Ok(Some(restore.volume.node.clone()));
         }
@@ -108,7 +112,8 @@ impl Leader {
         loop {
             let (previous, step, changed) = {
                 let view = store.view();
-                let volume = view.by_uid(&restore.volume.uid).and_then(|object| objects::decode::<PersistentVolume>(object));
+                let volume =
+                    view.by_uid(&restore.volume.uid).and_then(|object| objects::decode::<PersistentVolume>(object));
                 let volume = volume.ok_or(VolumeError::Conflict)?;
 
                 let nodes = replicated::read_nodes(&view);

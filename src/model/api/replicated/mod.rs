@@ -35,6 +35,8 @@ pub const CLASS: &str = "replicated";
 /// The cluster level from which every node can hold copies.
 pub const FIRST_LEVEL: u32 = 5;
 pub const COPIES: usize = 3;
+/// In an [`Attachment`], it stands for the restore from a backup instead of a pod.
+pub const RESTORE_USER: &str = "restore";
 
 pub const RECORD_ANNOTATION: &str = "raftsman.io/replication";
 pub const REPORTS_ANNOTATION: &str = "raftsman.io/copies";

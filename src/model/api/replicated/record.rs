@@ -14,6 +14,9 @@ pub struct Record {
     pub is_new: bool,
     /// No node has mounted the volume yet. Only then may it be formatted, and only if it is blank.
     pub is_unformatted: bool,
+    /// The volume was created for the files of a backup, and is attached for no pod until it has them all.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_restoring: bool,
     /// The history that is in use. Copies of any other are left alone, unless it is `abandoned`.
     pub lineage: Option<u64>,
     /// The lineages that a forced recovery has given up.

@@ -47,7 +47,8 @@ impl SnapshotImage {
     /// Returns where the files are.
     pub async fn mount(&mut self) -> Result<PathBuf, MountError> {
         let volume = self.device.0.clone();
-        self.unless_failed(move || volume.mount_read_only().map(|()| volume.mount_point()).map_err(io::Error::other)).await
+        self.unless_failed(move || volume.mount_read_only().map(|()| volume.mount_point()).map_err(io::Error::other))
+            .await
     }
 
     /// Returns once a read has failed, or the volume process has exited. The image can then only be dropped.
@@ -62,7 +63,7 @@ impl SnapshotImage {
         // A removal would do too, but the kernel would log I/O errors.
         self.unless_failed(move || Ok(volume.unmount().is_ok())).await?;
 
-        self.stop = None;
+        drop(self.stop.take());
         self.verdict().await
     }
 
@@ -101,14 +102,19 @@ impl Manager {
         let root = entry.mount.volume(&self.config, name).mount_point();
 
         let flush = move || {
-            if raftsman_sys::is_mount_point(&root) { raftsman_sys::sync_file_system(&File::open(&root)?) } else { Ok(()) }
+            if raftsman_sys::is_mount_point(&root) {
+                raftsman_sys::sync_file_system(&File::open(&root)?)
+            } else {
+                Ok(())
+            }
         };
         Ok(blocking(flush).await?)
     }
 
     /// The next agent removes it if this one dies.
     pub async fn create_snapshot_device(&self) -> Result<SnapshotDevice, MountError> {
-        let device = SnapshotDevice(Volume::new(self.config.mounts_dir().join(format!("snapshot_{}", unique_number()))));
+        let device =
+            SnapshotDevice(Volume::new(self.config.mounts_dir().join(format!("snapshot_{}", unique_number()))));
         let keeper = keeper_command(Some(&self.config.cgroup));
 
         Ok(blocking(move || device.0.create(&keeper).map(|()| device).map_err(io::Error::other)).await?)
@@ -124,7 +130,7 @@ impl Manager {
         let holder = holder.map_err(MountError::Snapshot)?;
 
         let (stop, stopped) = oneshot::channel();
-        let verdict = tokio::spawn(await_verdict(stream, stopped));
+        let verdict = raftsman_util::task::spawn(await_verdict(stream, stopped));
         Ok(SnapshotImage { holder, stop: Some(stop), verdict, device })
     }
 
@@ -163,7 +169,8 @@ impl Manager {
 
         let volume = mount.volume(&self.config, name);
         let may_format = record.is_unformatted;
-        let mount = move || mount_file_system(&volume, may_format).map(|()| volume.mount_point()).map_err(io::Error::other);
+        let mount =
+            move || mount_file_system(&volume, may_format).map(|()| volume.mount_point()).map_err(io::Error::other);
         Ok(blocking(mount).await?)
     }
 }

@@ -36,12 +36,18 @@ pub(super) struct Client {
 impl Client {
     /// Waits for as long as the request takes.
     pub async fn call<T: DeserializeOwned>(&self, request: &Request) -> Result<T, CallError> {
+        let mut stream = self.send(request).await?;
+        protocol::receive::<Result<T, String>>(&mut stream).await?.map_err(CallError::Failed)
+    }
+
+    /// Returns the connection on which the response arrives.
+    pub async fn send(&self, request: &Request) -> Result<UnixStream, CallError> {
         let stream = raftsman_sys::connect_path(&self.config.socket())?;
         stream.set_nonblocking(true)?;
         let mut stream = UnixStream::from_std(stream)?;
 
         protocol::send(&mut stream, request).await?;
-        protocol::receive::<Result<T, String>>(&mut stream).await?.map_err(CallError::Failed)
+        Ok(stream)
     }
 
     /// Returns once a process of this binary listens. Blocks.

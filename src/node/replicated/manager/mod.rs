@@ -1,5 +1,6 @@
 //! The agent's side: keeps the volume process running and configured.
 
+mod backups;
 mod client;
 mod jobs;
 mod mounts;
@@ -7,6 +8,7 @@ mod orders;
 mod reconcile;
 mod storage;
 
+pub use backups::{RestoreMount, SnapshotDevice, SnapshotImage};
 pub use mounts::MountError;
 
 use crate::config::NodeConfig;

@@ -37,6 +37,8 @@ pub enum MountError {
     InUse,
     #[error("the volume cannot be attached: {0}")]
     Attach(String),
+    #[error("the volume's snapshot failed: {0}")]
+    Snapshot(String),
     #[error(transparent)]
     Process(#[from] CallError),
     #[error(transparent)]
@@ -124,7 +126,7 @@ impl Manager {
         Ok(mount.volume(&self.config, name).mount_point())
     }
 
-    fn order_for(&self, record: &Record, pod: &str) -> Option<AttachmentId> {
+    pub(super) fn order_for(&self, record: &Record, pod: &str) -> Option<AttachmentId> {
         let order =
             record.attachment.as_ref().filter(|order| order.node == self.config.name && order.pods.contains(pod))?;
 
@@ -158,7 +160,7 @@ impl Manager {
         Ok(mount)
     }
 
-    async fn create_mount(&self, name: &str, attachment: AttachmentId) -> Result<Mount, MountError> {
+    pub(super) async fn create_mount(&self, name: &str, attachment: AttachmentId) -> Result<Mount, MountError> {
         let mount = Mount { id: unique_number(), attachment };
         let volume = mount.volume(&self.config, name);
         let keeper = keeper_command(Some(&self.config.cgroup));
@@ -173,7 +175,7 @@ impl Manager {
         Ok(mount)
     }
 
-    async fn wait_until_served(&self, mount: Mount) -> Result<(), MountError> {
+    pub(super) async fn wait_until_served(&self, mount: Mount) -> Result<(), MountError> {
         self.configure().await?;
 
         let state = |inventory: &Option<Arc<Inventory>>| inventory.as_ref()?.mounts.get(&mount.id).cloned();
@@ -310,7 +312,7 @@ impl Manager {
 }
 
 /// The record may be older than the file system, so a volume that holds data is mounted all the same. Blocks.
-fn mount_file_system(volume: &Volume, may_format: bool) -> Result<(), block_device::Error> {
+pub(super) fn mount_file_system(volume: &Volume, may_format: bool) -> Result<(), block_device::Error> {
     if may_format && !raftsman_sys::is_mount_point(&volume.mount_point()) {
         match volume.format() {
             Ok(()) | Err(block_device::Error::NotBlank(_)) => {}

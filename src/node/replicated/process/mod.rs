@@ -4,6 +4,7 @@ mod copies;
 mod mounts;
 mod operations;
 mod peers;
+mod snapshots;
 
 use crate::config::NodeConfig;
 use crate::protocol::{self, Inventory, Request, Settings};
@@ -154,7 +155,10 @@ impl Process {
 
     /// An I/O error means that the agent has given up, or was only looking for this process.
     async fn respond(self: Arc<Self>, mut stream: UnixStream) -> io::Result<()> {
-        let request = protocol::receive(&mut stream).await?;
+        let request: Request = protocol::receive(&mut stream).await?;
+        if let Request::Snapshot { volume, device } = request {
+            return self.serve_snapshot(stream, &volume, device).await;
+        }
 
         tokio::select! {
             response = self.handle(request) => protocol::send(&mut stream, &response).await,
@@ -179,6 +183,7 @@ impl Process {
             Request::Detach { volume, attachment } => {
                 self.detach(&volume, attachment).await.map(|()| Value::Null).map_err(|error| error.to_string())
             }
+            Request::Snapshot { .. } => Err("a snapshot has more than one response".to_owned()),
         }
     }
 

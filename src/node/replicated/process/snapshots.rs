@@ -59,7 +59,7 @@ impl Overlay {
 
 impl SnapshotStore {
     fn fail(&self, reason: String) -> StoreError {
-        self.failure.send_modify(|failure| drop(failure.get_or_insert_with(|| reason.clone())));
+        self.failure.send_modify(|failure| *failure = failure.take().or_else(|| Some(reason.clone())));
         StoreError::Failed(reason)
     }
 
@@ -155,7 +155,8 @@ mod tests {
 
     #[test]
     fn written_blocks_replace_those_of_the_snapshot() {
-        let blocks = |values: &[u8]| -> Bytes { values.iter().flat_map(|value| [*value; BLOCK_SIZE as usize]).collect() };
+        let blocks =
+            |values: &[u8]| -> Bytes { values.iter().flat_map(|value| [*value; BLOCK_SIZE as usize]).collect() };
         let mut overlay = Overlay::default();
         overlay.write(0, &blocks(&[7, 8, 9])).unwrap();
         overlay.write(2 * BLOCK_SIZE, &blocks(&[5])).unwrap();

@@ -166,12 +166,17 @@ impl VolumeOptions {
                 match class.with_context(|| format!("there is no storage class {name}"))?.text("provisioner") {
                     replicated::DRIVER => true,
                     LOCAL_PATH => false,
-                    _ => bail!("class {name} is neither local-path nor replicated; restore first, and then move the claim"),
+                    _ => bail!(
+                        "class {name} is neither local-path nor replicated; restore first, and then move the claim"
+                    ),
                 }
             }
         };
         if is_replicated {
-            ensure!(self.to_node.is_none(), "a replicated volume has no single node; omit --to-node, or add --to-class");
+            ensure!(
+                self.to_node.is_none(),
+                "a replicated volume has no single node; omit --to-node, or add --to-class"
+            );
             return Ok(Placement::Replicated);
         }
 

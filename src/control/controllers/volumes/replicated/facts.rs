@@ -5,7 +5,7 @@ use super::{Claim, ReplicatedVolumeController};
 use crate::fencing;
 use crate::volumes::{full_name, uses_claim};
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, Pod};
-use raftsman_api::replicated::{CopyReport, Record, RecoveryRequest, Reports, size_for, storage_bytes};
+use raftsman_api::replicated::{CopyReport, RESTORE_USER, Record, RecoveryRequest, Reports, size_for, storage_bytes};
 use raftsman_api::volumes::POD_CLAIM_INDEX;
 use raftsman_reconciler::objects::{self, NODES};
 use raftsman_reconciler::{Now, pods};
@@ -67,15 +67,22 @@ impl<'a> Facts<'a> {
         let mut reports = CopyReport::all(volume);
         reports.retain(|node, report| report.cluster_epoch == view.epoch() && record.nodes.contains_key(node));
 
+        let nodes = read_nodes(view);
+        let users = if record.is_restoring {
+            restore_user(record, &nodes).into_iter().collect()
+        } else {
+            claim.map(|claim| users(controller, view, claim)).unwrap_or_default()
+        };
+
         let holder = record.attachment.as_ref().map(|order| order.node.as_str());
         Self {
             name: volume.metadata.name.clone().unwrap_or_default(),
             cluster_epoch: view.epoch(),
             now: now.time.as_second(),
             size: size_for(storage_bytes(requests).max(capacity).unwrap_or(0)),
-            nodes: read_nodes(view),
+            nodes,
             reports,
-            users: claim.map(|claim| users(controller, view, claim)).unwrap_or_default(),
+            users,
             holder_silence: holder.map_or(Silence::Brief, |node| silence(controller, view, node, now)),
             recovery: RecoveryRequest::of(volume),
         }
@@ -84,6 +91,16 @@ impl<'a> Facts<'a> {
     pub fn is_ready(&self, node: &str) -> bool {
         self.nodes.get(node).is_some_and(|node| node.is_ready)
     }
+}
+
+/// A restore stays on the node that has the volume for as long as that is ready.
+fn restore_user(record: &Record, nodes: &Nodes<'_>) -> Option<User> {
+    let is_ready = |node: &&String| nodes.get(node.as_str()).is_some_and(|node| node.is_ready);
+    let holder = record.attachment.as_ref().map(|order| &order.node).filter(is_ready);
+    let voters = record.group.iter().flat_map(|group| group.voters()).map(|voter| &voter.node);
+    let node = holder.or_else(|| voters.filter(is_ready).max())?;
+
+    Some(User { uid: RESTORE_USER.to_owned(), node: node.clone(), is_terminating: false, is_releasable: false })
 }
 
 fn users(controller: &ReplicatedVolumeController, view: &View, (object, claim): &Claim) -> Vec<User> {
