@@ -114,6 +114,11 @@ async fn ask_all(c: &Context) -> Vec<StatusSample> {
 }
 
 async fn delete_deployment(c: &Context) -> Result<()> {
+    let now = c.now();
+    for outage in c.record.lock().known_outages.iter_mut().filter(|outage| outage.subject == DEPLOYMENT) {
+        outage.until = outage.until.min(now);
+    }
+
     let path = format!("/apis/apps/v1/namespaces/{NAMESPACE}/deployments/{DEPLOYMENT}");
     for index in 0..c.api.names().len() {
         if let ApiResult::Response(200 | 202 | 404, _) = c.api.request(index, Method::DELETE, &path, None).await {
@@ -144,6 +149,15 @@ impl Workload for Status {
         });
         c.cluster.apply(&namespace.to_string())?;
         c.cluster.apply(&deployment.to_string())?;
+
+        // This outage needs no reads as evidence, so the invariant is exercised however slow they are.
+        c.record.lock().known_outages.push(KnownOutage {
+            kind: OutageKind::UnreadyWorkload,
+            subject: DEPLOYMENT.to_owned(),
+            fault: None,
+            from: Duration::ZERO,
+            until: Duration::MAX,
+        });
         Ok(())
     }
 
