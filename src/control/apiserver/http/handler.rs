@@ -91,6 +91,8 @@ pub(crate) struct RequestContext {
     pub warnings: Warnings,
     /// Of the client's connection, if the request asks for an upgrade.
     pub reset: ResetHandle,
+    /// Of the same connection.
+    pub revocation: UpgradeHandle,
 }
 
 impl RequestContext {
@@ -146,7 +148,7 @@ impl Handler {
 
         let revocable =
             authn.as_ref().ok().and_then(|user| RevocableCredentials::of(&view, certificate.as_ref().ok(), user));
-        let upgrade = parts.extensions.remove::<UpgradeHandle>();
+        let upgrade = parts.extensions.get::<UpgradeHandle>().cloned();
         // A slow request would pin it in memory.
         drop(view);
 

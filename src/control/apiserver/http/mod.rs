@@ -59,6 +59,7 @@ pub use operations::{Operation, Operations};
 pub(crate) use params::Params;
 pub(crate) use path::{Path, parse};
 pub(crate) use response::HttpResponse;
+pub(crate) use revocation::UpgradeHandle;
 pub use server::{Server, ServerError};
 pub use tls::{ServerTls, ServerTlsError};
 

@@ -311,6 +311,7 @@ where
     let upgrade = parts.extensions.remove::<hyper::upgrade::OnUpgrade>();
     let uri = parts.uri;
     let reset = parts.extensions.remove().unwrap_or_default();
+    let revocation = parts.extensions.remove().unwrap_or_default();
     let ctx = RequestContext {
         method: parts.method,
         headers: parts.headers,
@@ -318,6 +319,7 @@ where
         user,
         warnings: Warnings::default(),
         reset,
+        revocation,
     };
 
     if path.group.is_empty() && path.plural == components::PLURAL {

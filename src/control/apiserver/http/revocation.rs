@@ -118,7 +118,20 @@ impl Monitor {
 
 /// Reaches the [`RevocableIo`] of a request's connection, which the code that serves an upgrade owns.
 #[derive(Clone, Default)]
-pub(super) struct UpgradeHandle(Arc<Mutex<Option<MaybeDone<BoxFuture<'static, ()>>>>>);
+pub(crate) struct UpgradeHandle(Arc<Mutex<Option<MaybeDone<BoxFuture<'static, ()>>>>>);
+
+impl UpgradeHandle {
+    /// Completes at the revocation, and leaves the connection usable, so that the caller can report why it ends. The caller
+    /// must then relay nothing more. Call it only after the upgrade.
+    pub(crate) async fn take_over(&self) {
+        let revoked = self.0.lock().take();
+
+        match revoked {
+            Some(revoked) => revoked.await,
+            None => std::future::pending().await,
+        }
+    }
+}
 
 /// An HTTP/1 connection whose reads and writes fail once the credentials of its upgrade are revoked.
 pub(super) struct RevocableIo<T> {
@@ -178,5 +191,24 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for RevocableIo<T> {
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.check(context)?;
         Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::io::AsyncWriteExt as _;
+
+    #[tokio::test]
+    async fn a_session_that_takes_the_revocation_over_can_still_report_it() {
+        let handle = UpgradeHandle::default();
+        let mut connection = RevocableIo::new(tokio::io::sink(), handle.clone());
+        assert!(handle.take_over().now_or_never().is_none(), "these credentials are not revocable");
+
+        *handle.0.lock() = Some(MaybeDone::Future(std::future::ready(()).boxed()));
+        assert!(connection.write_all(b"output").await.is_err());
+
+        handle.take_over().await;
+        assert!(connection.write_all(b"status").await.is_ok());
     }
 }

@@ -5,7 +5,7 @@
 use super::channels::{ChannelProtocol, PROTOCOLS, STATUS, STDERR, STDOUT};
 use super::exec_spdy::{self, SpdyExec};
 use super::location::{self, ContainerLocation};
-use super::session::{ClientOutput, OutputStream, Session, SessionKind};
+use super::session::{ClientOutput, Interruptions, OutputStream, Session, SessionKind};
 use super::spdy;
 use super::tunnel::{is_spdy_upgrade, upgrade_to_spdy};
 use super::websocket::{self, Heartbeats, Socket, handshake};
@@ -21,7 +21,6 @@ use serde_json::json;
 use std::future::ready;
 use std::sync::Arc;
 use tokio_tungstenite::tungstenite::Message;
-use tokio_util::sync::CancellationToken;
 
 /// Handles exec, attach and port-forward requests.
 ///
@@ -53,11 +52,11 @@ pub(crate) async fn connect(
     });
     handler.api.admit_connect(&caller, target, &options, &ctx.warnings).await?;
 
-    let shutdown = handler.shutdown.clone();
+    let interruptions = Interruptions { shutdown: handler.shutdown.clone(), revocation: ctx.revocation.clone() };
     if is_spdy_upgrade(&ctx.headers) {
         let session = Session::open(&handler.nodes, &location, kind, start.clone()).await?;
         return upgrade_to_spdy(&ctx.headers, upgrade, exec_spdy::PROTOCOLS, move |protocol, io| {
-            SpdyExec::new(protocol, &start).serve(spdy::open(io), session, shutdown)
+            SpdyExec::new(protocol, &start).serve(spdy::open(io), session, interruptions)
         });
     }
 
@@ -75,7 +74,7 @@ pub(crate) async fn connect(
         // An empty message tells the client that the session is ready. Ignore failure: a client that has already left
         // may have sent input.
         let _ = socket.send(channel_protocol.message(first_channel, &[])).await;
-        relay(socket, channel_protocol, session, shutdown).await;
+        relay(socket, channel_protocol, session, interruptions).await;
     }))
 }
 
@@ -104,12 +103,12 @@ fn start_message(target: &Target, ctx: &RequestContext, location: &ContainerLoca
 }
 
 /// Relays a session over a WebSocket's channels.
-async fn relay(socket: Socket, protocol: ChannelProtocol, session: Session, shutdown: CancellationToken) {
+async fn relay(socket: Socket, protocol: ChannelProtocol, session: Session, interruptions: Interruptions) {
     let (to_client, mut from_client) = socket.split();
     let mut client = Channels { to_client, protocol, heartbeats: Heartbeats::new() };
 
     let inputs = websocket::data_messages(&mut from_client).try_filter_map(|message| ready(protocol.input(&message)));
-    let Some(status) = session.relay(inputs, &mut client, &shutdown).await else { return };
+    let Some(status) = session.relay(inputs, &mut client, &interruptions).await else { return };
 
     if let Some(message) = protocol.status_message(&status)
         && client.to_client.send(message).await.is_err()

@@ -2,7 +2,7 @@
 
 use super::InputError;
 use super::channels::parse_resize;
-use super::session::{ClientOutput, OutputStream, Session};
+use super::session::{ClientOutput, Interruptions, OutputStream, Session};
 use super::spdy::{SpdyConnection, SpdyStream, StreamWriter};
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, stream};
@@ -13,7 +13,6 @@ use std::collections::HashMap;
 use std::future::ready;
 use std::time::Duration;
 use tokio_stream::wrappers::ReceiverStream;
-use tokio_util::sync::CancellationToken;
 
 /// Supported protocol versions.
 pub(super) const PROTOCOLS: &[&str] =
@@ -43,8 +42,8 @@ impl SpdyExec {
         Self { protocol, streams: expected.into_iter().filter(|enabled| *enabled).count() }
     }
 
-    /// Relays bytes both ways until the command exits, either side disconnects, or the server shuts down.
-    pub async fn serve(self, mut connection: SpdyConnection, session: Session, shutdown: CancellationToken) {
+    /// Relays bytes both ways until the command exits, either side disconnects, or the master interrupts the session.
+    pub async fn serve(self, mut connection: SpdyConnection, session: Session, interruptions: Interruptions) {
         let opening = tokio::time::timeout(STREAM_CREATION_TIMEOUT, self.accept_streams(&mut connection));
         let Ok(Some(mut streams)) = opening.await else { return };
 
@@ -53,7 +52,7 @@ impl SpdyExec {
         let mut writers = Writers { error, stdout: writer("stdout"), stderr: writer("stderr") };
 
         let inputs = inputs(streams.remove("stdin"), streams.remove("resize"), &mut connection);
-        let Some(status) = session.relay(inputs, &mut writers, &shutdown).await else { return };
+        let Some(status) = session.relay(inputs, &mut writers, &interruptions).await else { return };
 
         let report = match self.protocol {
             "v4.channel.k8s.io" => status.to_string(),

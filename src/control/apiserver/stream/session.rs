@@ -8,6 +8,7 @@
 use super::channels::{error_status, exit_status};
 use super::location::ContainerLocation;
 use super::{CHUNK_SIZE, InputError, NodeClients};
+use crate::http::UpgradeHandle;
 use futures::{Stream, StreamExt as _};
 use raftsman_apimachinery::status::Status;
 use raftsman_proto::v1::agent_client::AgentClient;
@@ -33,6 +34,14 @@ pub(super) enum SessionKind {
 pub(super) enum OutputStream {
     Stdout,
     Stderr,
+}
+
+/// The reasons for which a master ends a session.
+///
+/// The session reports them itself, because an SPDY client takes a connection that fails without a `Status` for a success.
+pub(super) struct Interruptions {
+    pub shutdown: CancellationToken,
+    pub revocation: UpgradeHandle,
 }
 
 /// The client-bound half of a session.
@@ -86,7 +95,7 @@ impl Session {
         mut self,
         inputs: impl Stream<Item = Result<Input, InputError>>,
         client: &mut impl ClientOutput,
-        shutdown: &CancellationToken,
+        interruptions: &Interruptions,
     ) -> Option<Value> {
         let disconnected = CancellationToken::new();
         let node = NodeInput { sender: &self.to_node, disconnected: &disconnected };
@@ -106,7 +115,12 @@ impl Session {
         tokio::select! {
             status = writing => status,
             error = node.forward(inputs) => Some(error_status(&error.to_string())),
-            () = shutdown.cancelled() => Some(error_status("the master is shutting down; the command may still be running")),
+            () = interruptions.shutdown.cancelled() => {
+                Some(error_status("the master is shutting down; the command may still be running"))
+            }
+            () = interruptions.revocation.take_over() => {
+                Some(error_status("your credentials were revoked; the command may still be running"))
+            }
         }
     }
 }
