@@ -1,5 +1,5 @@
-//! PostgreSQL on a local-path volume is backed up to a real object store while it commits rows, and restored onto new hosts.
-//! Its node, the leader and the store are each killed during a backup, and again during the restore.
+//! PostgreSQL on a volume of each built-in class is backed up to a real object store while it commits rows, and restored onto new hosts.
+//! Its node, the leader and the store are each killed during a backup, during the restore, and during a move.
 
 use crate::cluster::{Cluster, CommandOutput};
 use crate::measurements::Measurements;
@@ -19,6 +19,7 @@ const COMMIT_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Not the host of the object store.
 const NODE: &str = "n2";
+const DESTINATION: &str = "n3";
 const NODE_PORT: u16 = 30432;
 
 /// The pre hook shows that a backup is between its passes, and keeps it there for a moment.
@@ -41,7 +42,7 @@ spec:
         volumeMounts: [{name: data, mountPath: /var/lib/postgresql}]
   volumeClaimTemplates:
   - metadata: {name: data}
-    spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
+    spec: {storageClassName: CLASS, accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
 ---
 apiVersion: v1
 kind: Service
@@ -74,6 +75,19 @@ impl Writer {
         Ok(())
     }
 
+    /// Commits rows for as long as `work` takes.
+    fn during<T>(&self, c: &Cluster, work: impl FnOnce() -> Result<T>) -> Result<T> {
+        let address = address(c)?;
+        self.is_stopped.store(false, SeqCst);
+
+        std::thread::scope(|scope| {
+            scope.spawn(|| self.run(address));
+            let result = work();
+            self.is_stopped.store(true, SeqCst);
+            result
+        })
+    }
+
     /// Returns the rows that are committed, once there are new ones.
     fn wait_for_progress(&self, c: &Cluster) -> Result<u64> {
         let before = self.committed.load(SeqCst);
@@ -82,7 +96,30 @@ impl Writer {
     }
 }
 
-pub fn survives_the_loss_of_all_hosts(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Class {
+    LocalPath,
+    Replicated,
+}
+
+impl Class {
+    fn name(self) -> &'static str {
+        match self {
+            Self::LocalPath => "local-path",
+            Self::Replicated => "replicated",
+        }
+    }
+}
+
+pub fn on_local_path(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
+    survives_the_loss_of_all_hosts(c, measurements, Class::LocalPath)
+}
+
+pub fn on_replicated(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
+    survives_the_loss_of_all_hosts(c, measurements, Class::Replicated)
+}
+
+fn survives_the_loss_of_all_hosts(c: &Cluster, measurements: &mut Measurements, class: Class) -> Result<()> {
     let mut store = SeaweedFs::start(c)?;
     let dir = tempfile::tempdir()?;
     let [passphrase, credentials, file] = ["passphrase", "credentials", "all.backup"].map(|name| dir.path().join(name));
@@ -92,7 +129,7 @@ pub fn survives_the_loss_of_all_hosts(c: &Cluster, measurements: &mut Measuremen
     let settings = json!({ "volumes": true, "freezeTimeout": "1m", "passphraseFile": passphrase });
     let section = configure(c, settings, &store, &credentials)?;
 
-    c.apply(MANIFEST)?;
+    c.apply(&MANIFEST.replace("CLASS", class.name()))?;
     query(c, "CREATE TABLE IF NOT EXISTS numbers (n bigint PRIMARY KEY)")?;
     // So that a restore lasts long enough to be interrupted.
     c.k("exec ledger-0 -- dd if=/dev/urandom of=/var/lib/postgresql/ballast bs=1M count=200")?;
@@ -101,16 +138,11 @@ pub fn survives_the_loss_of_all_hosts(c: &Cluster, measurements: &mut Measuremen
 
     let with_passphrase = format!("--passphrase-file {}", passphrase.display());
     let writer = Writer::default();
-    let address = address(c)?;
-    let rows_before_backup = std::thread::scope(|scope| {
-        scope.spawn(|| writer.run(address));
-        let result = interrupt_backups(c, &writer, &mut store).and_then(|()| {
-            let rows = writer.wait_for_progress(c)?;
-            c.raftsman(&format!("backup {} --with-keys {with_passphrase}", file.display()))?.ok()?;
-            Ok(rows)
-        });
-        writer.is_stopped.store(true, SeqCst);
-        result
+    let rows_before_backup = writer.during(c, || {
+        interrupt_backups(c, &writer, &mut store)?;
+        let rows = writer.wait_for_progress(c)?;
+        c.raftsman(&format!("backup {} --with-keys {with_passphrase}", file.display()))?.ok()?;
+        Ok(rows)
     })?;
 
     drop(section);
@@ -129,15 +161,25 @@ pub fn survives_the_loss_of_all_hosts(c: &Cluster, measurements: &mut Measuremen
     // The new hosts may have other addresses.
     store.move_to(c)?;
     let _section = configure(c, json!({ "enabled": false, "passphraseFile": passphrase }), &store, &credentials)?;
-    interrupt_restore(c, &mut store)?;
+    interrupt_restore(c, &mut store, class)?;
     c.raftsman("restore --volumes")?.ok()?;
 
-    let counts = query(c, "SELECT count(*) FROM numbers UNION ALL SELECT max(n) FROM numbers")?;
+    let rows = count_rows(c)?;
     measurements.add("restore of PostgreSQL through three faults", start.elapsed());
-    let [count, highest] = &counts[..] else { anyhow::bail!("unexpected result: {counts:?}") };
-    ensure!(count == highest, "{count} rows, but the highest is {highest}");
-    ensure!(count.parse::<u64>()? >= rows_before_backup, "{count} rows, but {rows_before_backup} preceded the backup");
-    ensure!(checksum()? == ballast, "the large file differs");
+    ensure!(rows >= rows_before_backup, "{rows} rows, but {rows_before_backup} preceded the backup");
+    ensure!(checksum()? == ballast, "the large file differs after the restore");
+
+    writer.committed.store(rows, SeqCst);
+    let committed = writer.during(c, || {
+        interrupt_move(c, &mut store)?;
+        if class == Class::Replicated {
+            c.raftsman("volume move data-ledger-0 --class replicated")?.ok()?;
+        }
+        writer.wait_for_progress(c)
+    })?;
+    let rows = count_rows(c)?;
+    ensure!(rows >= committed, "{rows} rows after the move, but {committed} were committed");
+    ensure!(checksum()? == ballast, "the large file differs after the move");
 
     c.k("delete statefulset/ledger service/ledger pvc/data-ledger-0 --timeout=90s").map(drop)
 }
@@ -187,37 +229,98 @@ fn back_up_with(c: &Cluster, fault: impl FnOnce() -> Result<()>) -> Result<Comma
     injected.map(|()| CommandOutput::from_output(output))
 }
 
-/// The store is down at the start. After each fault, the volume's directory must still be absent.
-fn interrupt_restore(c: &Cluster, store: &mut SeaweedFs) -> Result<()> {
-    let volumes = c.dir().join(NODE).join("node/local-path");
-    let directory = volumes.join(c.field("pvc data-ledger-0", ".spec.volumeName")?);
+/// The store is down at the start. After each fault, pods must still be kept from the volume.
+fn interrupt_restore(c: &Cluster, store: &mut SeaweedFs, class: Class) -> Result<()> {
+    let volume = c.field("pvc data-ledger-0", ".spec.volumeName")?;
+    let local_path = |node: &str| c.dir().join(node).join("node/local-path");
+    let ensure_closed = |fault: &str| {
+        let is_closed = match class {
+            Class::LocalPath => !local_path(NODE).join(&volume).exists(),
+            Class::Replicated => c.k(&format!("get pv {volume} -oyaml"))?.contains(r#""isRestoring":true"#),
+        };
+        ensure!(is_closed, "the volume was opened although {fault} was killed");
+        Ok(())
+    };
+
+    // A replicated volume is mounted where the test cannot see it. restic caches the listing just before it writes files.
+    let sign = if class == Class::LocalPath { "scratch/volume/ballast" } else { "scratch/cache" };
     let mut attempts = Vec::new();
     let mut wait_for_new_attempt = || {
+        let mut writer = NODE;
         c.wait("a new attempt writes files", TIMEOUT, || {
-            let jobs = std::fs::read_dir(volumes.join(".backups/jobs"))?.flatten().map(|job| job.path());
-            let new: Vec<_> =
-                jobs.filter(|job| job.join("scratch/volume/ballast").exists() && !attempts.contains(job)).collect();
-            attempts.extend(new.iter().cloned());
-            Ok(!new.is_empty())
-        })
+            for node in c.nodes() {
+                let jobs = std::fs::read_dir(local_path(node).join(".backups/jobs")).into_iter().flatten().flatten();
+                let new = jobs.map(|job| job.path()).find(|job| job.join(sign).exists() && !attempts.contains(job));
+                if let Some(job) = new {
+                    attempts.push(job);
+                    writer = node;
+                    return Ok(true);
+                }
+            }
+            Ok(false)
+        })?;
+        anyhow::Ok(writer)
     };
 
     store.resume(c)?;
     let leader = c.leader()?;
     wait_for_new_attempt()?;
     c.host("kill", &leader)?;
-    ensure!(!directory.exists(), "the volume appeared although the leader was killed");
     c.host("start", &leader)?;
+    ensure_closed("the leader")?;
 
-    wait_for_new_attempt()?;
-    c.host("kill", NODE)?;
-    ensure!(!directory.exists(), "the volume appeared although its node was killed");
-    c.host("start", NODE)?;
+    let node = wait_for_new_attempt()?;
+    c.host("kill", node)?;
+    ensure_closed("its node")?;
+    c.host("start", node)?;
 
     wait_for_new_attempt()?;
     store.kill();
-    ensure!(!directory.exists(), "the volume appeared although the store was killed");
+    ensure_closed("the store")?;
     store.resume(c)
+}
+
+/// Kills the destination's node during the first copy, and the leader, the store and the command while the pod is stopped.
+fn interrupt_move(c: &Cluster, store: &mut SeaweedFs) -> Result<()> {
+    c.k(r#"patch statefulset ledger -p {"spec":{"template":{"spec":{"nodeSelector":null}}}}"#)?;
+    c.k("rollout status statefulset/ledger --timeout=120s")?;
+
+    let line = format!("volume move data-ledger-0 --class local-path --node {DESTINATION}");
+    let mut command = c.raftsman_command(&line).stdout(Stdio::null()).spawn()?;
+    let injected = inject_move_faults(c, store);
+    // It may have given up already.
+    let _ = command.kill();
+    command.wait()?;
+    injected?;
+
+    c.raftsman(&line)?.ok()?;
+    c.wait("the pod runs on the new volume", TIMEOUT, || Ok(c.field("pod ledger-0", ".spec.nodeName")? == DESTINATION))
+        .map(drop)
+}
+
+fn inject_move_faults(c: &Cluster, store: &mut SeaweedFs) -> Result<()> {
+    let volumes = c.dir().join(DESTINATION).join("node/local-path");
+    c.wait("the first copy writes files", TIMEOUT, || {
+        Ok(std::fs::read_dir(&volumes)?.flatten().any(|volume| volume.path().join("ballast").exists()))
+    })?;
+    c.host("kill", DESTINATION)?;
+    c.host("start", DESTINATION)?;
+
+    let leader = c.leader()?;
+    c.wait("the pod is being stopped", TIMEOUT, || Ok(c.field("pvc data-ledger-0", ".status.phase")? == "Lost"))?;
+    c.host("kill", &leader)?;
+    store.kill();
+    c.host("start", &leader)?;
+    c.wait_for_masters(&c.masters()).map(drop)
+}
+
+/// Fails unless the rows count from 1 without a gap.
+fn count_rows(c: &Cluster) -> Result<u64> {
+    let counts = query(c, "SELECT count(*) FROM numbers UNION ALL SELECT max(n) FROM numbers")?;
+    let [count, highest] = &counts[..] else { anyhow::bail!("unexpected result: {counts:?}") };
+    ensure!(count == highest, "{count} rows, but the highest is {highest}");
+
+    Ok(count.parse()?)
 }
 
 fn address(c: &Cluster) -> Result<SocketAddr> {

@@ -33,8 +33,8 @@ pub const CLAIM_CLASS_INDEX: &str = "claim-class";
 pub const VOLUME_CLASS_INDEX: &str = "volume-class";
 /// Index of volumes by their claim: `NAMESPACE/CLAIM`.
 pub const VOLUME_CLAIM_INDEX: &str = "volume-claim";
-/// Index by node of what a node needs besides its pods' claims: its local-path volumes, the volumes it must scrub, and
-/// its attachments.
+/// Index by node of what a node needs besides its pods' claims: its local-path and replicated volumes, the volumes it
+/// must scrub, and its attachments.
 pub const VOLUME_NODE_INDEX: &str = "volume-node";
 /// Index of attachments by their volume.
 pub const VOLUME_ATTACHMENT_INDEX: &str = "volume-attachment";
@@ -113,6 +113,11 @@ pub fn recycle_epoch(volume: &PersistentVolume) -> Option<u64> {
     let annotations = volume.metadata.annotations.as_ref()?;
     let epoch = annotations.get(RECYCLE_EPOCH).and_then(|epoch| epoch.parse::<u64>().ok());
     epoch.or(annotations.contains_key(SCRUBBED_BY).then_some(0))
+}
+
+/// Whether raftsman itself serves the volumes of this driver, which therefore has no plugin and no VolumeAttachments.
+pub fn is_built_in(driver: &str) -> bool {
+    driver == LOCAL_PATH || driver == crate::replicated::DRIVER
 }
 
 /// The name of a local-path volume's directory; `None` for other volumes.

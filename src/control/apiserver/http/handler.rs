@@ -8,10 +8,11 @@ use super::negotiate::{Format, accepted, is_pretty, preferred_binary, without_ta
 use super::operations::{self, Operations};
 use super::path::{Path, parse};
 use super::response::{self, HttpResponse};
+use super::revocation::{Revocations, UpgradeHandle};
 use super::{Params, backup, browser, dashboard, discovery, health, openapi, resources, store_status, version};
 use crate::aggregate::{Aggregator, RequestHead};
 use crate::audit;
-use crate::auth::{Attributes, AuthnError, CertificateError, UserInfo, impersonated_user};
+use crate::auth::{Attributes, AuthnError, CertificateError, RevocableCredentials, UserInfo, impersonated_user};
 use crate::backup::BackupSource;
 use crate::bootstrap::check_system_namespaces;
 use crate::dialer::ClientTunnel;
@@ -65,6 +66,7 @@ pub(crate) struct Handler {
     pub metrics: Metrics,
     pub fairness: FlowController,
     pub feeds: Arc<Feeds>,
+    pub revocations: Revocations,
     pub aggregator: Aggregator,
     pub openapi: openapi::OpenApi,
     /// Cancelled on shutdown: watches end and `/readyz` fails.
@@ -89,6 +91,8 @@ pub(crate) struct RequestContext {
     pub warnings: Warnings,
     /// Of the client's connection, if the request asks for an upgrade.
     pub reset: ResetHandle,
+    /// Of the same connection.
+    pub revocation: UpgradeHandle,
 }
 
 impl RequestContext {
@@ -138,12 +142,15 @@ impl Handler {
         browser::extract_websocket_token(&mut parts.headers);
 
         let is_cross_site = authn.is_ok() && browser::is_cross_site(&parts);
-        let authn = if is_cross_site { Err(AuthnError::rejected(CertificateError::CrossSite)) } else { authn };
-        let authn = self
-            .api
-            .access()
-            .authenticate_request(self.api.store().view(), &authn, &parts.headers, parts.uri.path())
-            .await;
+        let certificate = if is_cross_site { Err(AuthnError::rejected(CertificateError::CrossSite)) } else { authn };
+        let view = self.api.store().view();
+        let authn = self.api.access().authenticate_request(&view, &certificate, &parts.headers, parts.uri.path()).await;
+
+        let revocable =
+            authn.as_ref().ok().and_then(|user| RevocableCredentials::of(&view, certificate.as_ref().ok(), user));
+        let upgrade = parts.extensions.get::<UpgradeHandle>().cloned();
+        // A slow request would pin it in memory.
+        drop(view);
 
         let span = Span::current();
         if let Ok(user) = &authn {
@@ -157,7 +164,7 @@ impl Handler {
 
         let method = parts.method.clone();
         let uri = parts.uri.clone();
-        let routing = self.route(Request::from_parts(parts, request_body), authn);
+        let routing = self.route(Request::from_parts(parts, request_body), authn, &certificate);
         let routing = panic_guard::try_catch_async(audit::with_record(record.as_ref(), routing));
         let mut response = routing.await.unwrap_or_else(|panic| self.panic_response(&method, &uri, &panic));
 
@@ -166,6 +173,10 @@ impl Handler {
         }
         if let Some(encoding) = binary {
             response = response::reencode_error(encoding, response);
+        }
+
+        if let Some(credentials) = revocable {
+            self.revocations.guard(self.api.store(), credentials, &mut response, upgrade);
         }
 
         let handler = self.clone();
@@ -185,7 +196,12 @@ impl Handler {
         if is_head { without_body(response) } else { response }
     }
 
-    async fn route<B>(self: &Arc<Self>, request: Request<B>, authn: AuthnResult) -> HttpResponse
+    async fn route<B>(
+        self: &Arc<Self>,
+        request: Request<B>,
+        authn: AuthnResult,
+        certificate: &AuthnResult,
+    ) -> HttpResponse
     where
         B: HttpBody<Data = Bytes> + Send + 'static,
         B::Error: Into<Box<dyn Error + Send + Sync>>,
@@ -234,7 +250,7 @@ impl Handler {
         }
 
         if let Path::Operation(path) = path {
-            return operations::handle(self, path, &params, authn, request).await;
+            return operations::handle(self, path, &params, authn, certificate, request).await;
         }
 
         let user = match self.effective_user(&request, authn) {

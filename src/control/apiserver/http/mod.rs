@@ -34,6 +34,7 @@ mod request_body;
 mod request_memory;
 mod resources;
 pub(crate) mod response;
+mod revocation;
 mod scale;
 mod server;
 mod slow_body;
@@ -58,6 +59,7 @@ pub use operations::{Operation, Operations};
 pub(crate) use params::Params;
 pub(crate) use path::{Path, parse};
 pub(crate) use response::HttpResponse;
+pub(crate) use revocation::UpgradeHandle;
 pub use server::{Server, ServerError};
 pub use tls::{ServerTls, ServerTlsError};
 
