@@ -14,8 +14,7 @@ seeds=${1:-100000}
 
 # shellcheck disable=SC2119 # It needs no components.
 install_rust
-simulate=(cargo test --quiet --locked --profile trial --config profile.trial.package.raftsman-blocks.opt-level=2
-  --package raftsman-blocks --test volumes)
+simulate=(cargo test --quiet --locked --profile trial --package raftsman-blocks --test volumes)
 "${simulate[@]}" --no-run
 
 share=$(((seeds + $(nproc) - 1) / $(nproc)))
