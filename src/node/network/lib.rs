@@ -31,9 +31,9 @@ mod vip;
 pub use dns::port_mapping::LISTEN_PORT as RESOLVER_PORT;
 pub use dns::{ResolverLauncher, process as resolver, stop as end_resolver};
 pub use federation::TUNNEL_PORT as FEDERATION_TUNNEL_PORT;
+pub use links::check_backend_support;
 pub use links::names::host_veth_name;
 pub use links::pods::is_host_veth;
-pub use links::{check_backend_support, in_user_namespace};
 pub use linux::master::{MASTER_ADDRESSES, MasterNetwork};
 pub use linux::{LinuxConfig, LinuxNetwork};
 #[cfg(any(test, feature = "testing"))]

@@ -23,13 +23,12 @@ pub fn is_dns_config(change: &Change) -> bool {
     matches!(change, Change::ConfigMap((namespace, name)) if (namespace.as_str(), name.as_str()) == DNS_CONFIG_MAP)
 }
 
-/// The resolver leaves port 53 to the host, unless a rollback is still possible or the kernel refuses the mapping, as recent
-/// ones do in a user namespace.
-pub fn port(own_node: Option<&Node>, in_user_namespace: bool) -> DnsPort {
+/// The resolver leaves port 53 to the host, unless a rollback is still possible.
+pub fn port(own_node: Option<&Node>) -> DnsPort {
     let annotations = own_node.and_then(|node| node.metadata.annotations.as_ref());
     let can_roll_back = !annotations.is_some_and(|all| all.contains_key(RULES_ANNOTATION));
 
-    if can_roll_back || in_user_namespace { DnsPort::Direct } else { DnsPort::Mapped }
+    if can_roll_back { DnsPort::Direct } else { DnsPort::Mapped }
 }
 
 impl UpstreamDns {
@@ -99,13 +98,12 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn port_53_is_given_up_at_level_5_outside_a_user_namespace() {
+    fn port_53_is_given_up_at_level_5() {
         let mut node = Node::default();
-        assert_eq!(port(Some(&node), false), DnsPort::Direct);
+        assert_eq!(port(Some(&node)), DnsPort::Direct);
 
         node.metadata.annotations = Some([(RULES_ANNOTATION.to_owned(), "5".to_owned())].into());
-        assert_eq!(port(Some(&node), false), DnsPort::Mapped);
-        assert_eq!(port(Some(&node), true), DnsPort::Direct);
+        assert_eq!(port(Some(&node)), DnsPort::Mapped);
     }
 
     fn put_config(cache: &mut ObjectCache, text: &str) {

@@ -19,7 +19,6 @@ use parking_lot::RwLock;
 use raftsman_api::backend::Backend;
 use raftsman_api::nat::private_network;
 use raftsman_config::HostConfig;
-use raftsman_network::in_user_namespace;
 use raftsman_network::interface::{
     HostPort, Network, NodeNetwork, PeerNode, RemoteClusters, RemoteHealth, ServiceEntry, ServiceUpdate,
 };
@@ -383,7 +382,7 @@ impl NetworkReconciler {
         }
 
         let external_dns = self.dns.resolver_config(&config.network);
-        let dns_port = dns::port(self.context.cache.read().node(&config.name).map(Arc::as_ref), in_user_namespace());
+        let dns_port = dns::port(self.context.cache.read().node(&config.name).map(Arc::as_ref));
         let cluster_domain = config.network.domain.clone();
         let desired = NodeNetwork { families, dns_ip, dns_port, cluster_domain, external_dns };
         if self.configured.as_ref() == Some(&desired) {

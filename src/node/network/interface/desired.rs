@@ -16,6 +16,7 @@ pub struct NodeNetwork {
     pub families: Vec<FamilyNetwork>,
     /// The cluster DNS address, such as 10.96.0.10.
     pub dns_ip: IpAddr,
+    /// The preferred way. The resolver takes the other if the host rules this one out.
     pub dns_port: DnsPort,
     /// The cluster domain, such as `cluster.local`.
     pub cluster_domain: String,

@@ -19,6 +19,6 @@ mod wireguard;
 pub use conn::{Link, PROTOCOL, Route, RouteConn, address_of};
 pub use devices::check_backend_support;
 pub use ipam::Ipam;
-pub use namespace::{Namespace, in_user_namespace};
+pub use namespace::Namespace;
 pub use pod_routing::PodRouting;
 pub use scratch_namespace::ScratchNamespace;

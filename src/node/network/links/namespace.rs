@@ -6,14 +6,6 @@ use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// Whether the process is in a user namespace other than the kernel's first, as in an unprivileged container.
-pub fn in_user_namespace() -> bool {
-    // A kernel without user namespaces has no such file.
-    let uid_map = std::fs::read_to_string("/proc/self/uid_map");
-
-    uid_map.is_ok_and(|map| !map.split_whitespace().eq(["0", "0", "4294967295"]))
-}
-
 /// A network namespace: the process's own, or one pinned to a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Namespace(Option<PathBuf>);

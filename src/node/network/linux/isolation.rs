@@ -2,7 +2,7 @@
 
 use super::{LinuxConfig, LinuxNetwork};
 use crate::dns::{Binding, table_owner};
-use crate::interface::{ClusterHosts, NetworkError, NodeNetwork};
+use crate::interface::{ClusterHosts, DnsPort, NetworkError, NodeNetwork};
 use crate::links::Namespace;
 use crate::policy::{OwnedTables, PolicyTables};
 use std::io;
@@ -43,6 +43,19 @@ impl LinuxNetwork {
 
     /// Starts or updates the resolver, and directs queries to it.
     pub(super) async fn configure_resolver(&self, node: &NodeNetwork) -> Result<(), NetworkError> {
+        let Err(error) = self.serve_dns(node).await else { return Ok(()) };
+
+        // Another program may have the port, and recent kernels refuse the mapping in a user namespace.
+        let dns_port = match node.dns_port {
+            DnsPort::Direct => DnsPort::Mapped,
+            DnsPort::Mapped => DnsPort::Direct,
+        };
+        tracing::warn!(%error, "cannot serve DNS on the preferred port; trying the other");
+
+        self.serve_dns(&NodeNetwork { dns_port, ..node.clone() }).await.map_err(|_| error)
+    }
+
+    async fn serve_dns(&self, node: &NodeNetwork) -> Result<(), NetworkError> {
         let address = node.dns_ip;
         let port = node.dns_port;
         let direct_queries = async || self.with_policies(move |tables| tables.set_dns_port(address, port)).await;

@@ -81,6 +81,24 @@ async fn the_resolver_moves_between_its_ports_with_its_records() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_resolver_keeps_its_port_while_another_program_has_the_preferred_one() {
+    let lab = Lab::new(1).await;
+    let a = lab.pod(0, "a").await;
+    lab.serve(&[service("web", "10.96.1.2", &[])]).await;
+
+    let host = &lab.hosts[0];
+    for (dns_port, taken) in [(DnsPort::Direct, "0.0.0.0:53"), (DnsPort::Mapped, "0.0.0.0:10053")] {
+        let node = NodeNetwork { dns_port, ..host.node() };
+        let other_server = host.netns.run(move || UdpSocket::bind(taken).unwrap());
+        host.network.configure(&node).await.unwrap();
+        assert_eq!(lookup(&a.netns), ["10.96.1.2"], "{taken}");
+
+        drop(other_server);
+        host.network.configure(&node).await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn restarts_exited_resolver_with_full_state() {
     let lab = Lab::new(1).await;
     let a = lab.pod(0, "a").await;

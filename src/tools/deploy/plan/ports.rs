@@ -17,9 +17,9 @@ pub(super) fn problems(file: &ClusterFile, host: &HostEntry, facts: &HostFacts) 
     }
 
     // The resolver binds only the DNS address, so this also holds for a node that runs.
-    if host.roles.contains(&Role::Node) && facts.wildcard_ports.contains(&RESOLVER_PORT) {
+    if host.roles.contains(&Role::Node) && [53, RESOLVER_PORT].iter().all(|port| facts.wildcard_ports.contains(port)) {
         let remedy = "Stop the process that `ss -lntup` shows, or bind it to one address.";
-        let cause = format!("port {RESOLVER_PORT}, which cluster DNS needs, is in use on all addresses");
+        let cause = format!("cluster DNS needs port 53 or {RESOLVER_PORT}, and both are in use on all addresses");
         problems.push(Problem::new(&host.name, cause, remedy));
     }
 

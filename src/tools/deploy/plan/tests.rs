@@ -276,7 +276,7 @@ fn running_node_is_warned_only_of_ports_that_are_not_its_own() {
 }
 
 #[test]
-fn a_node_needs_the_port_of_its_resolver_but_not_53() {
+fn a_node_needs_one_of_the_two_ports_of_its_resolver() {
     let mut fixture = Fixture::running("m1 n1", "");
     fixture.facts("m1").wildcard_ports = vec![53, 10053];
     fixture.facts("n1").wildcard_ports = vec![53];
@@ -284,7 +284,7 @@ fn a_node_needs_the_port_of_its_resolver_but_not_53() {
     assert!(fixture.port_warnings().is_empty());
 
     fixture.facts("n1").wildcard_ports.push(10053);
-    assert_eq!(fixture.problems(), ["n1: port 10053, which cluster DNS needs, is in use on all addresses"]);
+    assert_eq!(fixture.problems(), ["n1: cluster DNS needs port 53 or 10053, and both are in use on all addresses"]);
 }
 
 #[test]

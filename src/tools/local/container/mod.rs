@@ -57,10 +57,13 @@ fn check_container() -> anyhow::Result<()> {
     );
     preflight::require_capabilities()?;
 
-    ensure!(
-        !raftsman_network::in_user_namespace(),
-        "rootless containers and user namespaces are not supported; use `sudo podman`, `podman machine set --rootful` or --userns=host"
-    );
+    // A kernel without user namespaces has no such file.
+    if let Ok(uid_map) = fs::read_to_string("/proc/self/uid_map") {
+        ensure!(
+            uid_map.split_whitespace().eq(["0", "0", "4294967295"]),
+            "rootless containers and user namespaces are not supported; use `sudo podman`, `podman machine set --rootful` or --userns=host"
+        );
+    }
     Ok(())
 }
 
