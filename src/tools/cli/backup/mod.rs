@@ -19,3 +19,4 @@ pub use offline::{RecoverOptions, RestoreOptions, UnlockedBackup, read_keys, wri
 pub use passphrase::{PASSPHRASE_ENV, PassphraseOptions};
 pub use show::summary;
 pub(crate) use status::status_text;
+pub(crate) use volumes::size as format_size;

@@ -250,7 +250,7 @@ fn uncovered(run: &Run) -> String {
         .collect()
 }
 
-pub(super) fn size(bytes: u64) -> String {
+pub(crate) fn size(bytes: u64) -> String {
     let (unit, shift) =
         [("GiB", 30), ("MiB", 20)].into_iter().find(|(_, shift)| bytes >> shift > 0).unwrap_or(("KiB", 10));
     format!("{:.1} {unit}", bytes as f64 / (1_u64 << shift) as f64)

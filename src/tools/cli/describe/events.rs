@@ -8,7 +8,7 @@ use raftsman_client::output::columns;
 use serde_json::Value;
 
 /// Fetches the object's events and renders them as a titled table.
-pub(super) async fn table(cluster: &Cluster, object: &Value) -> Result<String, ClientError> {
+pub(crate) async fn table(cluster: &Cluster, object: &Value) -> Result<String, ClientError> {
     let metadata = &object["metadata"];
     // Events for cluster-scoped objects are in `default`.
     let namespace = metadata["namespace"].as_str().unwrap_or("default");

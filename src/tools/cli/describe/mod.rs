@@ -13,11 +13,13 @@ mod service;
 mod tests;
 mod workload;
 
+pub(crate) use events::table as events_table;
+pub(crate) use page::Page;
+
 use crate::manifest::ManifestSources;
 use crate::resources::{Catalog, Resource, Selection, parse_arguments, query, select_from_manifests};
 use anyhow::bail;
 use clap::Args;
-use page::Page;
 use raftsman_client::connect::{ClientError, Cluster};
 use raftsman_client::kubeconfig::Target;
 use raftsman_client::output::ErrorReporter;

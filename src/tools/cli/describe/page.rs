@@ -5,14 +5,14 @@ use serde_json::Value;
 const NAME_WIDTH: usize = 18;
 
 #[derive(Default)]
-pub(super) struct Page {
+pub(crate) struct Page {
     text: String,
     depth: usize,
 }
 
 impl Page {
     /// Writes `Name:   value` at the current depth.
-    pub(super) fn field(&mut self, name: &str, value: impl AsRef<str>) {
+    pub(crate) fn field(&mut self, name: &str, value: impl AsRef<str>) {
         let indent = "  ".repeat(self.depth);
         let value = value.as_ref();
         let value = if value.is_empty() { "<none>" } else { value };
@@ -28,7 +28,7 @@ impl Page {
     }
 
     /// Writes a heading, and indents what `body` writes.
-    pub(super) fn section(&mut self, name: &str, body: impl FnOnce(&mut Self)) {
+    pub(crate) fn section(&mut self, name: &str, body: impl FnOnce(&mut Self)) {
         self.text.push_str(&format!("{}{name}:\n", "  ".repeat(self.depth)));
         self.depth += 1;
         body(self);
@@ -55,7 +55,7 @@ impl Page {
     }
 
     /// Writes an indented table.
-    pub(super) fn table(&mut self, rows: &[Vec<String>]) {
+    pub(crate) fn table(&mut self, rows: &[Vec<String>]) {
         let indent = "  ".repeat(self.depth);
         for line in raftsman_client::output::columns(rows).lines() {
             self.text.push_str(&format!("{indent}{line}\n"));
@@ -102,7 +102,7 @@ impl Page {
         });
     }
 
-    pub(super) fn finish(self) -> String {
+    pub(crate) fn finish(self) -> String {
         self.text
     }
 }

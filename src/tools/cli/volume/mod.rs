@@ -1,4 +1,4 @@
-//! `raftsman volume`: lists claims, moves them, and exports and imports their files.
+//! `raftsman volume`: lists claims, moves them, exports and imports their files, and looks after replicated volumes.
 //!
 //! The files are read and written by short-lived pods that mount the claim and run [`helper`], driven over exec. So any
 //! class works, nothing outside the volume is in reach, and the user's own RBAC rules, quotas and Pod Security apply.
@@ -10,6 +10,9 @@ mod list;
 mod moving;
 mod pod;
 mod remote;
+mod replicated;
+
+pub use replicated::redundancy::{Disruption, RedundancyError};
 
 use crate::masters::ClusterChoice;
 use clap::{Args, Subcommand};
@@ -20,8 +23,16 @@ use std::time::Duration;
 /// Subcommands of `raftsman volume`.
 #[derive(Debug, Subcommand)]
 pub enum VolumeCommand {
-    /// List claims with their class, node, size and state
+    /// List claims with their class, node, size and state, and the health of replicated volumes
     List(list::ListOptions),
+    /// Show a replicated volume's copies, health, use and events
+    Describe(replicated::describe::DescribeOptions),
+    /// Continue a replicated volume that has lost two copies from the third
+    ///
+    /// Shows what may be lost, and asks first. The other copies are given up for good, so prefer to bring one back.
+    Recover(replicated::recover::RecoverOptions),
+    /// Give a claim a replicated volume that the masters do not know, as after a restore
+    Adopt(replicated::adopt::AdoptOptions),
     /// Move a claim to another node or storage class, keeping its name
     ///
     /// Copies the files while the claim's pods run, stops the pods, copies the rest, verifies the copy and switches to it.
@@ -64,6 +75,9 @@ pub struct ClaimOptions {
 pub async fn run(command: VolumeCommand) -> anyhow::Result<ExitCode> {
     match command {
         VolumeCommand::List(options) => list::run(&options).await?,
+        VolumeCommand::Describe(options) => replicated::describe::run(&options).await?,
+        VolumeCommand::Recover(options) => replicated::recover::run(&options).await?,
+        VolumeCommand::Adopt(options) => replicated::adopt::run(&options).await?,
         VolumeCommand::Move(options) => moving::run(&options).await?,
         VolumeCommand::Export(options) => archive::export(&options).await?,
         VolumeCommand::Import(options) => archive::import(&options).await?,
