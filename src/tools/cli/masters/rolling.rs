@@ -1,6 +1,9 @@
 //! Rolling restart of the masters: one at a time, the leader last, each only when all are healthy.
+//!
+//! A master that is also a node waits until the replicated volumes can spare its copies.
 
 use crate::masters::{MasterEndpoint, MasterStatus, probe_masters};
+use crate::volume::Disruption;
 use anyhow::bail;
 use raftsman_client::connect::Cluster;
 use std::time::{Duration, Instant};
@@ -93,9 +96,26 @@ impl<'a> RollingRestart<'a> {
     ) -> anyhow::Result<()> {
         let masters = self.masters;
         let mut last_progress = Instant::now();
+        let mut spared = None;
 
         loop {
-            match self.next(&probe_masters(api, masters.iter().map(|master| master.server_index)).await) {
+            let mut step = self.next(&probe_masters(api, masters.iter().map(|master| master.server_index)).await);
+
+            let previously_spared = spared.take();
+            if let RestartStep::Restart(index) = step
+                && previously_spared != Some(index)
+            {
+                match Disruption::Restart.check(api, &masters[index].name).await {
+                    Err(error) => step = RestartStep::Wait(error.to_string()),
+                    // The check can take seconds, so the masters are probed again.
+                    Ok(()) => {
+                        spared = Some(index);
+                        continue;
+                    }
+                }
+            }
+
+            match step {
                 RestartStep::Finished => return Ok(()),
                 RestartStep::Restart(index) => {
                     let start = Instant::now();

@@ -17,6 +17,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use http::Method;
 use raftsman_cli::masters::{MasterEndpoint, Restart, RollingRestart, Roster, probe_masters};
 use raftsman_cli::members::{MEMBERS_PATH, request_change};
+use raftsman_cli::volume::Disruption;
 use raftsman_client::connect::{ClientError, Cluster};
 use raftsman_client::output::format_error;
 use raftsman_config::{HostEntry, Role};
@@ -194,9 +195,15 @@ impl<'a> Executor<'a> {
         self.retry("rollout", || pods::check_budgets(self.api, &nodes)).await
     }
 
+    /// Waits until the replicated volumes can spare the node's copies.
+    async fn await_redundancy(&self, node: &str, disruption: Disruption) -> Result<()> {
+        self.retry(node, || async { Ok(disruption.check(self.api, node).await?) }).await
+    }
+
     async fn roll_node(&self, change: &HostChange) -> Result<()> {
         let changes = std::slice::from_ref(change);
         self.await_budgets(changes).await?;
+        self.await_redundancy(change.name(), Disruption::Restart).await?;
         self.restart_or_roll_back(change).await?;
         self.await_budgets(changes).await
     }
@@ -279,10 +286,16 @@ impl<'a> Executor<'a> {
 
     async fn remove(&self, removal: &Removal) -> Result<()> {
         let name = removal.name.as_str();
+        if removal.is_node {
+            self.await_redundancy(name, Disruption::Removal).await?;
+        }
         if removal.drain {
             self.report(name, "draining");
             let drained = self.retry(name, || pods::try_drain(self.api, name)).await;
             drained.with_context(|| format!("not drained (to keep the node, run `kubectl uncordon {name}`)"))?;
+
+            // A drain can take minutes.
+            self.await_redundancy(name, Disruption::Removal).await?;
         }
         if let Some(member) = removal.member {
             // The leader refuses a change that would cost the quorum.

@@ -8,6 +8,7 @@ use crate::plan::LocalCluster;
 use anyhow::Context;
 use clap::{Args, Subcommand};
 use futures::future::LocalBoxFuture;
+use raftsman_api::replicated::COPIES_DIR;
 use raftsman_cli::confirm::Question;
 use raftsman_config::Role;
 use std::process::ExitCode;
@@ -60,7 +61,7 @@ struct HostArg {
 struct EraseOptions {
     #[command(flatten)]
     host: HostArg,
-    /// Delete the host's local volumes without asking
+    /// Delete the host's volumes and copies without asking
     #[arg(short, long)]
     yes: bool,
 }
@@ -247,19 +248,27 @@ fn confirm_erasure(cluster: &LocalCluster, options: &EraseOptions) -> anyhow::Re
     }
 }
 
-/// Asks about a host's local volumes. Its disk knows them better than the API, which may be down, and has forgotten those
+/// Asks about a host's volumes. Its disk knows them better than the API, which may be down, and has forgotten those
 /// whose PersistentVolume was deleted or was lost in a restore.
 fn erasure_question(cluster: &LocalCluster, host: &str) -> anyhow::Result<Option<Question>> {
-    let dir = cluster.host_dir(cluster_dir::host(cluster, host)?).join(contents::VOLUMES_DIR);
+    let host_dir = cluster.host_dir(cluster_dir::host(cluster, host)?);
+    let kinds = [
+        ("the only copy of the volumes", host_dir.join(contents::VOLUMES_DIR)),
+        ("a copy of the replicated volumes", host_dir.join("node").join(COPIES_DIR)),
+    ];
 
-    let entries = contents::entries(&dir)?;
-    let volumes: Vec<&str> = entries.iter().map(|entry| contents::name_of(entry)).collect();
-    if volumes.is_empty() {
-        return Ok(None);
+    let mut losses = Vec::new();
+    for (what, dir) in kinds {
+        let entries = contents::entries(&dir)?;
+        let volumes = entries.iter().filter(|entry| !entry.is_file()).map(|entry| contents::name_of(entry));
+        let volumes: Vec<&str> = volumes.collect();
+
+        if !volumes.is_empty() {
+            losses.push(format!("{what} {}, in {}", volumes.join(", "), dir.display()));
+        }
     }
 
-    let volumes = volumes.join(", ");
-    Ok(Some(Question::new(format!("this deletes the only copy of the volumes {volumes}, in {}", dir.display()))))
+    Ok((!losses.is_empty()).then(|| Question::new(format!("this deletes {}", losses.join(", and ")))))
 }
 
 #[cfg(test)]
@@ -279,6 +288,9 @@ mod tests {
 
         assert!(question("n1").unwrap().consequence.contains("the only copy of the volumes pvc-1"));
         assert_eq!((question("n2"), question("m1")), (None, None));
+
+        std::fs::create_dir_all(dir.path().join("n2/node/replicated/pvc-2")).unwrap();
+        assert!(question("n2").unwrap().consequence.contains("a copy of the replicated volumes pvc-2"));
     }
 
     #[test]

@@ -12,6 +12,7 @@ use crate::plan::{LocalCluster, LocalHost};
 use anyhow::{Context, bail};
 use http::Method;
 use raftsman_cli::members::{MEMBERS_PATH, NewToken, TokenPurpose, create_token, parse_members, request_change};
+use raftsman_cli::volume::Disruption;
 use raftsman_client::connect::Cluster;
 use raftsman_client::kubeconfig::Target;
 use raftsman_config::Role;
@@ -153,6 +154,7 @@ async fn wait_until_joined(
 pub async fn remove(cluster: &mut LocalCluster, name: &str) -> anyhow::Result<()> {
     let host = cluster_dir::host(cluster, name)?.clone();
     let api = wait::client(cluster).await?;
+    check_redundancy(&api, &host).await?;
 
     if host.role == Role::Master {
         remove_unfinished_replacement(cluster, name).await?;
@@ -215,6 +217,7 @@ pub async fn replace(
     }
 
     await_majority_without(cluster, name).await?;
+    check_redundancy(&wait::client(cluster).await?, &host).await?;
 
     power_off_and_erase(cluster, &host).await?;
     remove_unfinished_replacement(cluster, name).await?;
@@ -254,6 +257,16 @@ async fn await_majority_without(cluster: &LocalCluster, name: &str) -> anyhow::R
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Fails if a replicated volume needs its copy on the host.
+async fn check_redundancy(api: &Cluster, host: &LocalHost) -> anyhow::Result<()> {
+    if !host.is_node() {
+        return Ok(());
+    }
+
+    let name = &host.name;
+    Disruption::Removal.check(api, name).await.with_context(|| format!("host {name} stays, and keeps its data"))
 }
 
 async fn power_off_and_erase(cluster: &LocalCluster, host: &LocalHost) -> anyhow::Result<()> {

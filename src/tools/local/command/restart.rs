@@ -9,6 +9,7 @@ use crate::plan::{LocalCluster, LocalHost};
 use anyhow::Context;
 use raftsman_cli::images::open_store;
 use raftsman_cli::masters::{MasterEndpoint, Restart, RollingRestart};
+use raftsman_cli::volume::Disruption;
 use raftsman_client::connect::Cluster;
 use raftsman_config::Role;
 use serde_json::Value;
@@ -16,6 +17,9 @@ use std::time::{Duration, Instant};
 
 /// How long nodes may take to become Ready again.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a replicated volume may keep a node from restarting.
+const REDUNDANCY_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub async fn run(cluster: &LocalCluster, options: &RestartOptions) -> anyhow::Result<()> {
     let cluster = cluster.without_pending();
@@ -81,6 +85,25 @@ pub async fn restart_masters(cluster: &LocalCluster, api: &Cluster, report: impl
     LocalRestarter { cluster, namespaces: Namespaces::default() }.restart_in_turn(&masters, api, report).await
 }
 
+/// Waits until the replicated volumes can spare the node's copies.
+async fn await_redundancy(api: &Cluster, node: &str, mut report: impl FnMut(&str)) -> anyhow::Result<()> {
+    let deadline = Instant::now() + REDUNDANCY_TIMEOUT;
+    let mut is_reported = false;
+
+    while let Err(reason) = Disruption::Restart.check(api, node).await {
+        if Instant::now() >= deadline {
+            return Err(reason).with_context(|| format!("node {node} was not restarted"));
+        }
+        if !std::mem::replace(&mut is_reported, true) {
+            report(&format!("waiting: {reason}"));
+        }
+
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+
+    Ok(())
+}
+
 /// Restarts hosts on this machine.
 struct LocalRestarter<'a> {
     cluster: &'a LocalCluster,
@@ -113,6 +136,7 @@ impl LocalRestarter<'_> {
         rolling.run(api, self, &mut report).await?;
 
         for host in hosts.iter().filter(|host| host.role == Role::Node) {
+            await_redundancy(api, &host.name, &mut report).await?;
             self.restart_host(host).await?;
             wait::agent(self.cluster, host, &self.namespaces, READY_TIMEOUT).await?;
             report(&format!("node {} restarted", host.name));
