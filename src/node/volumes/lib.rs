@@ -21,6 +21,7 @@ mod empty_dir;
 mod error;
 mod exclusive;
 pub mod fault_disk;
+pub mod fault_mount;
 mod git_repo;
 mod holds;
 mod host_path;

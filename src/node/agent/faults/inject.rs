@@ -5,14 +5,16 @@ use raftsman_api::faults::{DISK_ANNOTATION, PodFault};
 use raftsman_network::faults::{DropFilter, DropRule, Shape, Shaper};
 use raftsman_network::{LinuxConfig, host_veth_name};
 use raftsman_node_volumes::fault_disk;
+use raftsman_node_volumes::fault_mount::{self, FaultMount};
 use raftsman_runtime::faults::disk::{self, Disk};
 use raftsman_runtime::faults::{ActiveEffect, Effect, container_cgroup, kill};
 use raftsman_runtime::interface::{ContainerPhase, ContainerStatus, PodStatus, Pods};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
 use std::net::IpAddr;
 use std::num::NonZeroU64;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::task::spawn_blocking;
@@ -24,11 +26,43 @@ pub(super) struct Guard {
     _resource: Box<dyn Send>,
 }
 
+/// A volume with a file system of its own.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Storage {
+    Disk(Disk),
+    Replicated(FaultMount),
+}
+
+impl Storage {
+    fn mount_point(&self) -> PathBuf {
+        match self {
+            Self::Disk(disk) => disk.mount_point(),
+            Self::Replicated(mount) => mount.mount_point(),
+        }
+    }
+
+    fn device(&self) -> io::Result<u64> {
+        match self {
+            Self::Disk(disk) => disk.device(),
+            Self::Replicated(mount) => Ok(mount.mount_point().metadata()?.dev()),
+        }
+    }
+
+    /// Holds back the recovery of a fault disk.
+    fn lock(&self) -> io::Result<Option<File>> {
+        match self {
+            Self::Disk(disk) => disk.lock().map(Some),
+            Self::Replicated(_) => Ok(None),
+        }
+    }
+}
+
 pub(super) struct Target<'a> {
     pub pods: &'a dyn Pods,
     pub pod: PodStatus,
     pub cgroup_parent: &'a str,
     pub journal_dir: &'a Path,
+    pub state_dir: &'a Path,
     pub duration: Duration,
 }
 
@@ -78,7 +112,8 @@ impl Target<'_> {
             PodFault::VolumeFail { volume } => {
                 let disks = self.disks(volume).await?;
                 let restarts = self.apply(None, Effect::KillAtEnd).await?;
-                blocking(move || fail(&disks, restarts)).await
+                let state_dir = self.state_dir.to_owned();
+                blocking(move || fail(&disks, &state_dir, restarts)).await
             }
             PodFault::VolumeFull { volume } => {
                 let disks = self.disks(volume).await?;
@@ -93,7 +128,7 @@ impl Target<'_> {
     }
 
     pub(super) fn require_disks(&self, volumes: &[String]) -> Result<(), FaultError> {
-        let disks = fault_disk::of_pod(&self.pods.pod_dir(&self.pod.spec.uid));
+        let disks = self.disks_of(&self.pod)?;
         match volumes.iter().find(|volume| !disks.contains_key(volume.as_str())) {
             Some(volume) => Err(missing_disk(&format!("volume {volume:?}"))),
             None => Ok(()),
@@ -151,14 +186,22 @@ impl Target<'_> {
         Ok(groups)
     }
 
-    async fn disks(&self, volume: Option<String>) -> Result<BTreeSet<Disk>, FaultError> {
+    /// By volume name.
+    fn disks_of(&self, pod: &PodStatus) -> io::Result<BTreeMap<String, Storage>> {
+        let pod_dir = self.pods.pod_dir(&pod.spec.uid);
+        let disks = fault_disk::of_pod(&pod_dir).into_iter().map(|(name, disk)| (name, Storage::Disk(disk)));
+        let mounts = if pod.spec.has_volume_lease { fault_mount::of_pod(self.state_dir, &pod_dir)? } else { [].into() };
+
+        Ok(disks.chain(mounts.into_iter().map(|(name, mount)| (name, Storage::Replicated(mount)))).collect())
+    }
+
+    async fn disks(&self, volume: Option<String>) -> Result<BTreeSet<Storage>, FaultError> {
         self.cgroups(None)?;
 
-        let disks_of = |pod: &PodStatus| fault_disk::of_pod(&self.pods.pod_dir(&pod.spec.uid));
-        let mut by_name = disks_of(&self.pod);
+        let mut by_name = self.disks_of(&self.pod)?;
         by_name.retain(|name, _| volume.as_ref().is_none_or(|volume| volume == name));
 
-        let disks: BTreeSet<Disk> = by_name.into_values().collect();
+        let disks: BTreeSet<Storage> = by_name.into_values().collect();
         if disks.is_empty() {
             let subject = volume.map_or_else(|| "the pod".to_owned(), |name| format!("volume {name:?}"));
             return Err(missing_disk(&subject));
@@ -166,7 +209,7 @@ impl Target<'_> {
 
         for other in self.pods.pods().await? {
             let is_neighbour = other.spec.uid != self.pod.spec.uid && other.containers.iter().any(is_running);
-            if is_neighbour && disks_of(&other).values().any(|disk| disks.contains(disk)) {
+            if is_neighbour && self.disks_of(&other)?.values().any(|disk| disks.contains(disk)) {
                 return Err(FaultError::Refused(format!(
                     "pod {} uses the same volume and would be hit too",
                     other.spec.name
@@ -222,11 +265,14 @@ fn check_memory(bytes: u64) -> Result<(), FaultError> {
     Ok(())
 }
 
-fn fail(disks: &BTreeSet<Disk>, restarts: Guards) -> io::Result<Guards> {
+fn fail(disks: &BTreeSet<Storage>, state_dir: &Path, restarts: Guards) -> io::Result<Guards> {
     let mut guards = Guards::new();
     for disk in disks {
         let _lock = disk.lock()?;
-        guards.push(guard(disk.prevent_recovery()?));
+        guards.push(match disk {
+            Storage::Disk(disk) => guard(disk.prevent_recovery()?),
+            Storage::Replicated(mount) => guard(mount.cut_on_drop(state_dir)?),
+        });
 
         // Unlike a power cut, this fault keeps earlier writes.
         raftsman_sys::sync_file_system(&File::open(disk.mount_point())?)?;
@@ -239,9 +285,12 @@ fn fail(disks: &BTreeSet<Disk>, restarts: Guards) -> io::Result<Guards> {
 }
 
 /// Kills first, so that the application sees no I/O error. The locks hold its restart back until the disks are down.
-fn cut_power(disks: &BTreeSet<Disk>, groups: &[String]) -> io::Result<()> {
-    let _locks = disks.iter().map(Disk::lock).collect::<io::Result<Vec<File>>>()?;
+fn cut_power(disks: &BTreeSet<Storage>, groups: &[String]) -> io::Result<()> {
+    let _locks = disks.iter().map(Storage::lock).collect::<io::Result<Vec<_>>>()?;
 
     groups.iter().try_for_each(|group| kill(group))?;
-    disks.iter().try_for_each(|disk| disk::shut_down(&disk.mount_point()))
+    disks.iter().try_for_each(|disk| match disk {
+        Storage::Disk(disk) => disk::shut_down(&disk.mount_point()),
+        Storage::Replicated(mount) => mount.cut(),
+    })
 }

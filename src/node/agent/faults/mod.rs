@@ -86,6 +86,7 @@ pub(crate) struct Faults {
     cgroup_parent: String,
     /// Records the effects that would outlast both the agent and their helper.
     journal_dir: PathBuf,
+    state_dir: PathBuf,
     /// By pod UID. The timers of a pod's faults keep its entry alive.
     by_pod: parking_lot::Mutex<BTreeMap<String, Weak<PodFaults>>>,
 }
@@ -95,11 +96,13 @@ impl Faults {
     pub(crate) fn new(config: &HostConfig) -> Self {
         let journal_dir = state_dir(config).join("faults");
         raftsman_runtime::faults::end_stranded(&journal_dir);
+        raftsman_node_volumes::fault_mount::end_stranded(&state_dir(config));
 
         Self {
             allowed: are_allowed(config),
             cgroup_parent: config.pods_cgroup().to_owned(),
             journal_dir,
+            state_dir: state_dir(config),
             ..Self::default()
         }
     }
@@ -123,6 +126,7 @@ impl Faults {
                     pod: pods.pod(uid).await?,
                     cgroup_parent: &self.cgroup_parent,
                     journal_dir: &self.journal_dir,
+                    state_dir: &self.state_dir,
                     duration: Duration::from_millis(duration_ms),
                 };
 

@@ -279,7 +279,9 @@ impl Evidence {
         }
         if hits_node && self.with_local_volume.contains(&workload) {
             let finding = format!("has a local volume, so its pod cannot leave {}", pod.node());
-            add("local-volume", &finding, "replicate the data to a pod on another node, or use network storage");
+            let advice = "give its claim `storageClassName: replicated` (`raftsman volume move CLAIM --class replicated` \
+                keeps the data), or replicate the data to a pod on another node";
+            add("local-volume", &finding, advice);
         }
         if fault.kind.is_graceful() && self.samples.iter().any(|sample| sample.uid == pod.uid() && sample.killed) {
             let advice = "on SIGTERM, finish open requests and exit; in a shell script, start the server with exec";
