@@ -11,6 +11,7 @@
 #   scripts/bench.sh proxy --protocol http2 [FLAGS]          the same over TLS with HTTP/2, by h2load
 #   scripts/bench.sh logs [FLAGS]                            logs collected, copied, shipped and searched, beside rsyslog
 #   scripts/bench.sh federation [FLAGS]                      a change from a hub to ten clusters; the memory of the hub
+#   scripts/bench.sh volumes [--gluster /usr/sbin]           a replicated volume, by fio, beside local-path; as root
 #   scripts/bench.sh store|failover|quiet|recovery [FLAGS]   this store alone (see raftsman bench --help)
 #   scripts/bench.sh recovery --objects 500000 --load N      a wiped member comes back while N writers go on: none may fail
 #   scripts/bench.sh etcd [FLAGS]                            the load of `store`, interleaved with a 3-member etcd
@@ -27,7 +28,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 fail() { echo "bench.sh: $*" >&2; exit 1; }
-[ $# -gt 0 ] || fail "specify a benchmark: api, fairness, scheduler, scale, pods, policies, proxy, logs, federation, store, failover, quiet, recovery, etcd or figures"
+[ $# -gt 0 ] || fail "specify a benchmark: api, fairness, scheduler, scale, pods, policies, proxy, logs, federation, volumes, store, failover, quiet, recovery, etcd or figures"
 case ${PROFILE:-release} in
 release | dist) build_flags=(--optimized) ;;
 dev) build_flags=() ;;
@@ -62,7 +63,7 @@ else
   shift
 fi
 
-if [ "$what" = pods ] || [ "$what" = policies ]; then
+if [ "$what" = pods ] || [ "$what" = policies ] || [ "$what" = volumes ]; then
   images=${RAFTSMAN_IMAGES:-$HOME/.cache/raftsman/images}
   scripts/images.sh "$images" pause >&2
   flags=(--image "$images/pause.tar")

@@ -2,8 +2,8 @@
 
 use crate::scenario::{
     ApiOptions, FailoverOptions, FairnessOptions, FederationOptions, LogsOptions, PodsOptions, PoliciesOptions,
-    ProxyOptions, QuietOptions, RecoveryOptions, ScaleOptions, SchedulerOptions, StoreOptions, api, failover, fairness,
-    federation, logs, pods, policies, proxy, quiet, recovery, scale, scheduler, store,
+    ProxyOptions, QuietOptions, RecoveryOptions, ScaleOptions, SchedulerOptions, StoreOptions, VolumesOptions, api,
+    failover, fairness, federation, logs, pods, policies, proxy, quiet, recovery, scale, scheduler, store, volumes,
 };
 use crate::{member, nodes};
 use clap::Subcommand;
@@ -36,6 +36,9 @@ pub enum Command {
     Logs(LogsOptions),
     /// Time until a change at a federation's hub is applied in its members, and the hub's memory with many members
     Federation(FederationOptions),
+    /// Speed of a replicated volume beside local-path and optionally GlusterFS, its attach time and idle cost; requires
+    /// root and fio
+    Volumes(VolumesOptions),
     /// Kill the leader repeatedly and measure the time to the next acknowledged write through another member
     Failover(FailoverOptions),
     /// Check that no elections occur while all CPUs are busy
@@ -82,6 +85,7 @@ async fn run_until_signal(command: Command) -> anyhow::Result<ExitCode> {
             Command::Proxy(options) => proxy(&options).await,
             Command::Logs(options) => logs(&options).await,
             Command::Federation(options) => federation(&options).await,
+            Command::Volumes(options) => Box::pin(volumes(&options)).await,
             Command::Failover(options) => failover(&options).await,
             Command::Quiet(options) => quiet(&options).await,
             Command::Recovery(options) => recovery(&options).await,

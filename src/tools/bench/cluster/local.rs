@@ -58,6 +58,25 @@ impl LocalHosts {
         Ok(usage(&Path::new("/proc").join(pid.trim())).cpu)
     }
 
+    /// Runs `raftsman host VERB HOST`.
+    pub(crate) fn change(&self, verb: &str, host: &str) -> anyhow::Result<()> {
+        let output = self.command("host").args([verb, host]).output()?;
+        ensure!(output.status.success(), "raftsman host {verb}: {}", String::from_utf8_lossy(&output.stderr).trim());
+
+        Ok(())
+    }
+
+    /// The directories in `/proc` of the processes in these cgroups of a host.
+    pub(crate) fn processes(&self, host: &str, cgroups: &[&str]) -> anyhow::Result<Vec<PathBuf>> {
+        let suffixes: Vec<String> = cgroups.iter().map(|name| format!("/raftsman/{NAME}/{host}/{name}\n")).collect();
+        let is_member = |process: &PathBuf| {
+            let groups = std::fs::read_to_string(process.join("cgroup")).unwrap_or_default();
+            suffixes.iter().any(|suffix| groups.contains(suffix))
+        };
+
+        Ok(std::fs::read_dir("/proc")?.flatten().map(|entry| entry.path()).filter(is_member).collect())
+    }
+
     fn command(&self, verb: &str) -> std::process::Command {
         let mut command = std::process::Command::new(&self.program);
         command.args([verb, "--name", NAME, "--dir"]).arg(&self.dir).env_remove("KUBECONFIG");

@@ -123,7 +123,7 @@ impl Drop for Process {
 }
 
 /// A number from a proc(5) status file; 0 if it is absent.
-fn status_field(status: &str, name: &str) -> u64 {
+pub(crate) fn status_field(status: &str, name: &str) -> u64 {
     let value = status.lines().find_map(|line| line.strip_prefix(name));
     value.and_then(|value| value.split_ascii_whitespace().next()?.parse().ok()).unwrap_or(0)
 }
@@ -133,7 +133,7 @@ pub(crate) fn own_usage() -> Usage {
     usage(Path::new("/proc/self"))
 }
 
-pub(super) fn usage(process: &Path) -> Usage {
+pub(crate) fn usage(process: &Path) -> Usage {
     let mut threads = BTreeMap::new();
     for task in std::fs::read_dir(process.join("task")).into_iter().flatten().flatten() {
         if let Some((name, cpu)) = stat(&task.path()) {

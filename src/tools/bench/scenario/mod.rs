@@ -13,6 +13,7 @@ mod recovery;
 mod scale;
 mod scheduler;
 mod store;
+mod volumes;
 
 pub use api::ApiOptions;
 pub(crate) use api::api;
@@ -40,6 +41,8 @@ pub use scheduler::SchedulerOptions;
 pub(crate) use scheduler::{PodProfile, scheduler};
 pub use store::StoreOptions;
 pub(crate) use store::store;
+pub use volumes::VolumesOptions;
+pub(crate) use volumes::volumes;
 
 use crate::cluster::{Cluster, System};
 use std::path::PathBuf;
