@@ -26,6 +26,8 @@
 #   differential [PART]  the same input to raftsman and to Kubernetes or nginx: api (the default), controllers, pods or gateway
 #   operator [MINUTES]   what people do to hosts, simulated and real, for an hour by default
 #   blocks [SEEDS]       the simulation of the replicated block device, with 100,000 seeds by default
+#   volumes [FAULTS [FAILOVERS [SEED]]]
+#                        replicated volumes: 200 faults, 20 failovers each of PostgreSQL and MariaDB, recovery and adoption
 #   endurance [MINUTES]  faults and leak checks, for two hours by default
 #   vm                   the packages on a virtual machine with systemd
 #   arm64                the arm64 binary on an emulated machine
@@ -67,6 +69,12 @@ smoke | upgrade | formats | pod-faults | operator | tenants | federation | s3 | 
 explore) stages=(explore); applications=("$@"); set -- ;;
 networks) stages=(networks); networks=("$@"); set -- ;;
 deploy) stages=(deploy); deploy_steps=("$@"); set -- ;;
+volumes)
+  [[ $* =~ ^([0-9]+( [0-9]+){0,2})?$ ]] || fail "volumes takes up to three numbers; see scripts/test.sh --help"
+  export RAFTSMAN_VOLUME_FAULTS=${1:-} RAFTSMAN_VOLUME_FAILOVERS=${2:-} RAFTSMAN_VOLUME_SEED=${3:-}
+  stages=(volumes)
+  set --
+  ;;
 differential)
   [[ ${*:-api} =~ ^(api|controllers|pods|gateway)$ ]] || fail "unknown part $*; expected one of: api controllers pods gateway"
   stages=("differential-${1:-api}")
@@ -116,6 +124,6 @@ run_stage differential-controllers scripts/isolate.sh scripts/test/differential_
 run_stage differential-pods scripts/isolate.sh scripts/test/differential_pods.sh
 run_stage differential-gateway scripts/isolate.sh scripts/test/differential_gateway.sh
 
-for stage in s3 opensearch postgres ecosystem; do
+for stage in s3 opensearch postgres ecosystem volumes; do
   run_stage $stage scripts/isolate.sh scripts/test/third_party.sh $stage
 done

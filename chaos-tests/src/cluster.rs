@@ -5,6 +5,7 @@ use anyhow::{Context, Result, bail};
 use raftsman_cli::resources::escape;
 use std::ffi::OsStr;
 use std::io::Write;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
@@ -325,6 +326,14 @@ impl Cluster {
         let text = std::fs::read_to_string(self.dir().join(host).join("config.yaml"))?;
         let line = text.lines().find_map(|line| line.strip_prefix("address:"));
         Ok(line.context("no address in the host's configuration")?.trim().trim_matches(['"', '\'']).to_owned())
+    }
+
+    /// A node port on each node.
+    ///
+    /// # Errors
+    /// A node's configuration cannot be read.
+    pub fn node_addresses(&self, port: u16) -> Result<Vec<SocketAddr>> {
+        self.nodes().into_iter().map(|node| Ok(SocketAddr::new(self.address(node)?.parse()?, port))).collect()
     }
 
     /// Polls until `condition` holds, and returns how long that took.

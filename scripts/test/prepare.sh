@@ -8,7 +8,7 @@
 # shellcheck source=../rocksdb.sh
 . scripts/rocksdb.sh
 
-kubectl_stages=(upgrade formats operator pod-faults e2e networks deploy chaos explore tenants federation s3 opensearch postgres ecosystem)
+kubectl_stages=(upgrade formats operator pod-faults e2e networks deploy chaos explore tenants federation s3 opensearch postgres ecosystem volumes)
 
 require_third_party_programs() {
   if selected s3; then
@@ -104,7 +104,7 @@ build_images() {
   if selected "${kubectl_stages[@]}"; then names+=(busybox pause python); fi
   if selected differential-pods; then names+=(busybox pause); fi
   if selected explore; then names+=(etcd postgres redis); fi
-  if selected s3 postgres; then names+=(postgres); fi
+  if selected s3 postgres volumes; then names+=(postgres); fi
   if selected ecosystem; then names+=(patroni); fi
 
   [ ${#names[@]} -eq 0 ] || start_job images scripts/images.sh "$RAFTSMAN_IMAGES" "${names[@]}"

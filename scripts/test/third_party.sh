@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Stages "s3", "opensearch", "postgres" and "ecosystem": the end-to-end lane that the argument names.
+# Stages "s3", "opensearch", "postgres", "ecosystem" and "volumes": the end-to-end lane that the argument names.
 set -euo pipefail
 
 # shellcheck source=cluster.sh
@@ -13,6 +13,12 @@ ecosystem)
   up_flags=(--image "$RAFTSMAN_IMAGES/patroni.tar")
   check "alert rules: syntax" scripts/promtool.sh check rules --lint-fatal cluster-configs/monitoring/alerts.yaml
   check "alert rules: tests" scripts/promtool.sh test rules cluster-configs/monitoring/alerts.test.yaml
+  ;;
+volumes)
+  # Each step creates this cluster for itself.
+  use_clusters e2e-vol
+  run_lanes e2e volumes
+  exit
   ;;
 esac
 

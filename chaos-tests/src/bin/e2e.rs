@@ -4,7 +4,8 @@
 //! environment in `RAFTSMAN_OPENSEARCH`, of `postgres`, which need its image, and of `ecosystem`, which need Patroni's
 //! image and a conda environment with Prometheus and Traefik in `RAFTSMAN_ECOSYSTEM`. The lanes `upgrade` and `formats`
 //! also run only on request. They need no running cluster, but old binaries: in `RAFTSMAN_PREVIOUS`, and in
-//! `RAFTSMAN_FORMAT_1` to `RAFTSMAN_FORMAT_4`.
+//! `RAFTSMAN_FORMAT_1` to `RAFTSMAN_FORMAT_4`. The lane `volumes` runs only on request too, and needs no running
+//! cluster, but the images of Python, PostgreSQL and MariaDB in `RAFTSMAN_IMAGES`.
 //! `RAFTSMAN` and `KUBECTL` override the binaries on the PATH.
 
 use raftsman_chaos_tests::cluster::Cluster;
@@ -31,7 +32,7 @@ fn main() -> ExitCode {
         let Some(lane) = filters.get(1).and_then(|name| Lane::from_name(name)) else {
             eprintln!(
                 "--lane must be one of smoke, life, deaths, clusters, restores, losses, fence, overload, federation, \
-                 upgrade, formats, s3, opensearch, postgres or ecosystem"
+                 upgrade, formats, s3, opensearch, postgres, ecosystem or volumes"
             );
             return ExitCode::from(2);
         };

@@ -24,6 +24,7 @@ pub(crate) use certificate::sign_expired_copy;
 
 pub(crate) use delay::DelayedLink;
 pub(crate) use disaster::rolls_back;
+pub(crate) use power::PowerCut;
 
 use crate::lab::{HostResource, Lab};
 use crate::record::FaultImpact;

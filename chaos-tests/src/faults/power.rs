@@ -12,7 +12,7 @@ pub struct PowerCut {
 }
 
 impl PowerCut {
-    pub(super) fn new(hosts: Vec<String>) -> Self {
+    pub(crate) fn new(hosts: Vec<String>) -> Self {
         Self { hosts, injected: false }
     }
 }

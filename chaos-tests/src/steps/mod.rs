@@ -57,6 +57,7 @@ mod log_shipping;
 mod log_sinks;
 mod machine;
 mod manual_join;
+mod mariadb_client;
 mod masters;
 mod members;
 mod nat;
@@ -81,8 +82,10 @@ mod rebalance;
 mod registry;
 mod renewal;
 mod repair;
+mod replicated;
 mod reset;
 mod roles;
+mod row_writer;
 mod s3_backup;
 mod sample;
 mod scheduled_backup;
@@ -151,6 +154,8 @@ pub enum Lane {
     Postgres,
     /// Third-party programs. Their images are built only on request, so it is not part of [`all`].
     Ecosystem,
+    /// Replicated volumes under faults. It takes over an hour, so it is not part of [`all`].
+    Volumes,
 }
 
 impl Lane {
@@ -172,13 +177,14 @@ impl Lane {
             "opensearch" => Some(Self::OpenSearch),
             "postgres" => Some(Self::Postgres),
             "ecosystem" => Some(Self::Ecosystem),
+            "volumes" => Some(Self::Volumes),
             _ => None,
         }
     }
 
     /// Whether the steps leave the given cluster unchanged, so that another lane can use it meanwhile.
     pub fn creates_own_clusters(self) -> bool {
-        matches!(self, Self::Clusters | Self::Federation | Self::Upgrade | Self::Formats)
+        matches!(self, Self::Clusters | Self::Federation | Self::Upgrade | Self::Formats | Self::Volumes)
     }
 
     /// The lane's steps with their names.
@@ -204,6 +210,7 @@ impl Lane {
             }
             Self::Postgres => vec![("postgres: the database survives its node", postgres::survives_its_node)],
             Self::Ecosystem => ecosystem::steps(),
+            Self::Volumes => replicated::steps(),
         }
     }
 }

@@ -1,0 +1,255 @@
+//! A writer that checks every block. Its pod only executes requests, so no fault can touch the record of what was
+//! acknowledged.
+
+use super::block_model::{BLOCK_BYTES, BlockModel};
+use super::testbed::TIMEOUT;
+use super::workload::{NODE_PORT, Workload};
+use crate::cluster::Cluster;
+use anyhow::{Result, bail};
+use parking_lot::Mutex;
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+use serde_json::json;
+use std::io::{self, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+
+pub const IMAGE: &str = "python";
+
+const BLOCKS: usize = 12 << 10;
+/// The others stay holes, so that writes keep allocating.
+const PREFILLED_BLOCKS: usize = BLOCKS / 4 * 3;
+const BLOCKS_PER_SWEEP_REQUEST: usize = 256;
+/// On average that fills the volume's log within seconds, so a copy that returns later needs a transfer.
+const MAX_BLOCKS_PER_WRITE: usize = 32;
+const WRITE_INTERVAL: Duration = Duration::from_millis(10);
+/// The writes that show that the volume works.
+const WRITES_PER_ROUND: u64 = 20;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
+const RECONNECT_DELAY: Duration = Duration::from_millis(100);
+
+pub fn workload() -> Workload {
+    let command = json!(["python3", "-c", include_str!("block_server.py"), (BLOCKS * BLOCK_BYTES).to_string()]);
+    let container = json!({ "image": "raftsman.local/python:1", "command": command });
+
+    Workload { kind: "Deployment", container, mount_path: "/data", port: 7000, size: "128Mi" }
+}
+
+/// Applies the pod and its Service, but not its claim.
+pub fn deploy(c: &Cluster) -> Result<()> {
+    let mut service = workload().service();
+    // A pod that has been given up stays in reach, so that it shows if it still runs.
+    service["spec"]["publishNotReadyAddresses"] = true.into();
+
+    c.apply(&format!("{}\n{service}", workload().controller())).map(drop)
+}
+
+#[derive(Debug, Default)]
+struct Progress {
+    writes: u64,
+    /// The server processes that have responded, in order.
+    servers: Vec<[u8; 16]>,
+    is_sweep_wanted: bool,
+    is_sweeping: bool,
+    violation: Option<String>,
+}
+
+enum Interruption {
+    Disconnected,
+    Violation(String),
+}
+
+impl From<io::Error> for Interruption {
+    fn from(_: io::Error) -> Self {
+        Self::Disconnected
+    }
+}
+
+#[derive(Default)]
+pub struct BlockWriter {
+    progress: Mutex<Progress>,
+    stopped: AtomicBool,
+}
+
+impl BlockWriter {
+    /// Writes while `faults` runs, and checks all blocks before and after.
+    pub fn write_during(c: &Cluster, seed: u64, faults: impl FnOnce(&Self) -> Result<()>) -> Result<()> {
+        let writer = Self::default();
+        let addresses = c.node_addresses(NODE_PORT)?;
+
+        std::thread::scope(|scope| {
+            scope.spawn(|| writer.run(&addresses, seed));
+            let result = writer.check_all(c).and_then(|()| faults(&writer)).and_then(|()| writer.check_all(c));
+            writer.stopped.store(true, Relaxed);
+
+            // It is the cause of whatever else has failed.
+            writer.ensure_no_violation().and(result)
+        })
+    }
+
+    /// Waits until every block has been read, and more have been written.
+    pub fn check_all(&self, c: &Cluster) -> Result<()> {
+        self.progress.lock().is_sweep_wanted = true;
+        self.wait(c, "all blocks are read", |progress| !progress.is_sweep_wanted && !progress.is_sweeping)?;
+
+        self.wait_for_writes(c)
+    }
+
+    pub fn wait_for_writes(&self, c: &Cluster) -> Result<()> {
+        let wanted = self.writes() + WRITES_PER_ROUND;
+
+        self.wait(c, "writes are acknowledged", |progress| progress.writes >= wanted)
+    }
+
+    pub fn writes(&self) -> u64 {
+        self.progress.lock().writes
+    }
+
+    /// It grows with each restart or replacement of the pod.
+    pub fn servers(&self) -> usize {
+        self.progress.lock().servers.len()
+    }
+
+    fn wait(&self, c: &Cluster, description: &str, is_done: impl Fn(&Progress) -> bool) -> Result<()> {
+        c.wait(description, TIMEOUT, || {
+            let progress = self.progress.lock();
+            Ok(progress.violation.is_some() || is_done(&progress))
+        })?;
+
+        self.ensure_no_violation()
+    }
+
+    fn ensure_no_violation(&self) -> Result<()> {
+        match &self.progress.lock().violation {
+            Some(violation) => bail!("{violation}"),
+            None => Ok(()),
+        }
+    }
+
+    fn run(&self, addresses: &[SocketAddr], seed: u64) {
+        let mut client =
+            Client { writer: self, model: BlockModel::new(BLOCKS), rng: StdRng::seed_from_u64(seed), prefilled: 0 };
+
+        for address in addresses.iter().cycle().take_while(|_| !self.stopped.load(Relaxed)) {
+            match client.work(*address) {
+                Ok(()) => {}
+                Err(Interruption::Disconnected) => std::thread::sleep(RECONNECT_DELAY),
+                Err(Interruption::Violation(violation)) => {
+                    self.progress.lock().violation = Some(violation);
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Returns whether the server is new. Servers are reached one after the other, so an earlier one cannot return unless
+    /// two ran at once.
+    fn meet(&self, server: [u8; 16]) -> Result<bool, Interruption> {
+        let servers = &mut self.progress.lock().servers;
+        if servers.last() == Some(&server) {
+            return Ok(false);
+        }
+        if servers.contains(&server) {
+            return Err(Interruption::Violation("two writers: a pod responded after its successor".to_owned()));
+        }
+
+        servers.push(server);
+        Ok(true)
+    }
+}
+
+struct Client<'a> {
+    writer: &'a BlockWriter,
+    model: BlockModel,
+    rng: StdRng,
+    prefilled: usize,
+}
+
+impl Client<'_> {
+    fn work(&mut self, address: SocketAddr) -> Result<(), Interruption> {
+        let mut stream = TcpStream::connect_timeout(&address, CONNECT_TIMEOUT)?;
+        stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
+        stream.set_write_timeout(Some(RESPONSE_TIMEOUT))?;
+        stream.set_nodelay(true)?;
+
+        let mut server = [0; 16];
+        stream.read_exact(&mut server)?;
+        if self.writer.meet(server)? {
+            // At once, because a later write would cover a loss.
+            self.writer.progress.lock().is_sweep_wanted = true;
+        }
+
+        while self.prefilled < PREFILLED_BLOCKS {
+            self.write(&mut stream, self.prefilled..self.prefilled + BLOCKS_PER_SWEEP_REQUEST)?;
+            self.prefilled += BLOCKS_PER_SWEEP_REQUEST;
+        }
+
+        while !self.writer.stopped.load(Relaxed) {
+            self.sweep_if_wanted(&mut stream)?;
+
+            let [to_read, to_write] = [(); 2].map(|()| self.random_blocks());
+            self.read(&mut stream, to_read)?;
+            self.write(&mut stream, to_write)?;
+            std::thread::sleep(WRITE_INTERVAL);
+        }
+        Ok(())
+    }
+
+    fn random_blocks(&mut self) -> Range<usize> {
+        let first = self.rng.random_range(0..BLOCKS);
+
+        first..BLOCKS.min(first + self.rng.random_range(1..=MAX_BLOCKS_PER_WRITE))
+    }
+
+    /// An interrupted sweep starts again on the next connection.
+    fn sweep_if_wanted(&mut self, stream: &mut TcpStream) -> Result<(), Interruption> {
+        {
+            let mut progress = self.writer.progress.lock();
+            progress.is_sweeping |= std::mem::take(&mut progress.is_sweep_wanted);
+            if !progress.is_sweeping {
+                return Ok(());
+            }
+        }
+
+        for first in (0..BLOCKS).step_by(BLOCKS_PER_SWEEP_REQUEST) {
+            self.read(stream, first..first + BLOCKS_PER_SWEEP_REQUEST)?;
+        }
+
+        self.writer.progress.lock().is_sweeping = false;
+        Ok(())
+    }
+
+    fn read(&mut self, stream: &mut TcpStream, blocks: Range<usize>) -> Result<(), Interruption> {
+        request(stream, b'r', &blocks, &[])?;
+
+        let mut data = vec![0; blocks.len() * BLOCK_BYTES];
+        stream.read_exact(&mut data)?;
+        self.model.check(blocks.start, &data).map_err(Interruption::Violation)
+    }
+
+    fn write(&mut self, stream: &mut TcpStream, blocks: Range<usize>) -> Result<(), Interruption> {
+        let write = self.model.begin(blocks);
+        request(stream, b'w', &write.blocks, &write.data())?;
+
+        self.model.acknowledge(&write);
+        self.writer.progress.lock().writes += 1;
+        Ok(())
+    }
+}
+
+/// An I/O error is a violation: without a quorum I/O waits, and a pod that has lost its volume is frozen first.
+fn request(stream: &mut TcpStream, verb: u8, blocks: &Range<usize>, data: &[u8]) -> Result<(), Interruption> {
+    let [offset, length] = [blocks.start, blocks.len()].map(|count| ((count * BLOCK_BYTES) as u64).to_be_bytes());
+    stream.write_all(&[&[verb][..], &offset, &length, data].concat())?;
+
+    let mut status = [0];
+    stream.read_exact(&mut status)?;
+    match &status {
+        b"+" => Ok(()),
+        _ => Err(Interruption::Violation(format!("the pod got an I/O error for the blocks {blocks:?}"))),
+    }
+}

@@ -1,0 +1,33 @@
+//! Replicated volumes on real clusters. Each step has a cluster of its own, whose hosts have disks that can lose power.
+//!
+//! `RAFTSMAN_VOLUME_FAULTS`, `RAFTSMAN_VOLUME_FAILOVERS` and `RAFTSMAN_VOLUME_SEED` set the length of a run and its faults.
+
+mod block_model;
+mod block_writer;
+mod databases;
+mod faults;
+mod operations;
+mod schedule;
+mod testbed;
+mod workload;
+
+use crate::steps::Step;
+use anyhow::{Context, Result};
+
+pub(super) fn steps() -> Vec<(&'static str, Step)> {
+    vec![
+        ("volumes: seeded faults cost no block", faults::against_block_writer),
+        ("volumes: PostgreSQL fails over", databases::postgres),
+        ("volumes: MariaDB fails over", databases::mariadb),
+        ("volumes: disk faults of raftsman chaos", operations::pod_faults),
+        ("volumes: recovery from one survivor", operations::recover),
+        ("volumes: adoption after a restore", operations::adopt),
+    ]
+}
+
+/// The number in an environment variable, if that is set and not empty.
+fn setting(variable: &str) -> Result<Option<u64>> {
+    let text = std::env::var(variable).ok().filter(|text| !text.is_empty());
+
+    text.map(|text| text.parse().with_context(|| format!("{variable}={text} is no number"))).transpose()
+}
