@@ -43,7 +43,7 @@ pub async fn run(options: &AdoptOptions) -> anyhow::Result<()> {
         Some(claim) => claim,
         None => Write::Create { kind: Kind::Claim, object: new_claim(claim_name, &orphan) }.send(&cluster).await?,
     };
-    Write::Create { kind: Kind::Volume, object: new_volume(&orphan, &claim)? }.send(&cluster).await?;
+    Write::Create { kind: Kind::Volume, object: new_volume(&orphan, options.lineage, &claim)? }.send(&cluster).await?;
 
     raftsman_client::outln!(
         "Claim {}/{claim_name} gets volume {name}, with its copies on {} and reclaim policy Retain.",
@@ -86,12 +86,12 @@ pub(super) fn new_claim(name: &str, orphan: &Orphan) -> Value {
 }
 
 /// Fails if the claim could never be bound to the volume.
-pub(super) fn new_volume(orphan: &Orphan, claim: &Value) -> anyhow::Result<Value> {
+pub(super) fn new_volume(orphan: &Orphan, lineage: Option<u64>, claim: &Value) -> anyhow::Result<Value> {
     if let Some(reason) = mismatch(orphan, claim) {
         bail!("claim {} {reason}; name another claim, or delete this one first", meta::name(claim));
     }
 
-    let record = Record { lineage: orphan.lineage, ..Record::default() };
+    let record = Record { lineage, ..Record::default() };
     Ok(json!({
         "apiVersion": "v1", "kind": "PersistentVolume",
         "metadata": { "name": orphan.name, "annotations": { RECORD_ANNOTATION: record.annotation() } },

@@ -26,6 +26,8 @@ pub(super) struct Volume {
     pub name: String,
     /// As `NAMESPACE/NAME`, while it is bound.
     pub claim: Option<String>,
+    /// Its claim is gone, and its copies are to be deleted.
+    is_given_up: bool,
     pub record: Record,
     /// Without those that came with a backup.
     reports: Reports,
@@ -64,7 +66,10 @@ impl Volume {
 
         let claim = (object.text("status.phase") == "Bound")
             .then(|| format!("{}/{}", object.text("spec.claimRef.namespace"), object.text("spec.claimRef.name")));
-        Some(Self { name, claim, record, reports })
+        let is_given_up =
+            object.text("status.phase") == "Released" && object.text("spec.persistentVolumeReclaimPolicy") == "Delete";
+
+        Some(Self { name, claim, is_given_up, record, reports })
     }
 
     /// How messages name it.

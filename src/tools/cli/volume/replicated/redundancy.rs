@@ -68,7 +68,7 @@ impl Disruption {
     }
 
     fn affects(self, volume: &Volume, node: &str) -> bool {
-        let has_data = !volume.record.is_new;
+        let has_data = !volume.record.is_new && !volume.is_given_up;
 
         match self {
             // A restart may be what mends a copy that is down.

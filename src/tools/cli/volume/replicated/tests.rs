@@ -78,6 +78,17 @@ fn a_node_stays_until_its_copies_have_reported_after_a_restore() {
 }
 
 #[test]
+fn a_volume_that_waits_for_its_deletion_keeps_no_node() {
+    for (policy, is_allowed) in [("Delete", true), ("Retain", false)] {
+        let mut released = object(&volume(&["n1"]));
+        released["status"]["phase"] = "Released".into();
+        released["spec"]["persistentVolumeReclaimPolicy"] = policy.into();
+
+        assert_eq!(Removal.check_volumes(&[Volume::parse(&released).unwrap()], "n2").is_ok(), is_allowed);
+    }
+}
+
+#[test]
 fn a_rebuild_shows_its_progress_only_while_its_report_is_current() {
     let mut volume = volume(&["n1", "n2"]);
     volume.record.health.state = HealthState::Degraded;
@@ -187,7 +198,7 @@ fn an_adopted_volume_is_retained_and_never_created_or_formatted() {
     let orphan = Orphan { name: "pvc-1".to_owned(), lineage: Some(7), size: 64 << 20, nodes: Vec::new() };
     let claim = adopt::new_claim("db", &orphan);
 
-    let object = adopt::new_volume(&orphan, &claim).unwrap();
+    let object = adopt::new_volume(&orphan, Some(7), &claim).unwrap();
     let record = Volume::parse(&object).unwrap().record;
     assert_eq!(object.text("spec.persistentVolumeReclaimPolicy"), "Retain");
     assert_eq!((record.lineage, record.is_new, record.is_unformatted), (Some(7), false, false));
@@ -200,6 +211,6 @@ fn an_adopted_volume_is_retained_and_never_created_or_formatted() {
     for (field, value) in mismatches {
         let mut claim = claim.clone();
         claim["spec"][field] = value;
-        assert!(adopt::new_volume(&orphan, &claim).is_err(), "{field}");
+        assert!(adopt::new_volume(&orphan, Some(7), &claim).is_err(), "{field}");
     }
 }
