@@ -1,8 +1,10 @@
 """Reads and writes a file for the block writer, which checks the results.
 
-It serves one connection at a time, and greets it first, so a request that its client has given up precedes all later ones.
+It serves one connection at a time, and greets it first. So a request that its client has given up precedes all later
+ones.
 """
 
+import contextlib
 import mmap
 import os
 import socket
@@ -60,8 +62,5 @@ direct = os.open(PATH, os.O_RDONLY | os.O_DIRECT)
 
 listener = socket.create_server(("", 7000))
 while True:
-    with listener.accept()[0] as client:
-        try:
-            serve(client)
-        except OSError:
-            pass
+    with listener.accept()[0] as client, contextlib.suppress(OSError):
+        serve(client)

@@ -2,7 +2,7 @@
 
 use super::{Mount, WAIT_TIMEOUT, output, wait_until};
 use crate::cluster::Process;
-use anyhow::ensure;
+use anyhow::{anyhow, ensure};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -62,20 +62,26 @@ impl Gluster {
         &self.mount.0
     }
 
-    /// The time from the replacement of a brick with an empty one until nothing is left to heal.
+    /// The time from the first file on a new brick until nothing is left to heal.
     pub async fn rebuild(&self) -> anyhow::Result<Duration> {
         let servers = &self.servers;
         servers.volume(&["replace-brick", VOLUME, &servers.brick("c"), &servers.brick("d"), "commit", "force"])?;
 
+        // Without being asked, it heals only every ten minutes.
+        let heal = || servers.volume(&["heal", VOLUME]);
+        let first_file = servers.dir.join("d").join(super::workloads::DATA_FILE);
+        wait_until(WAIT_TIMEOUT, async || {
+            if first_file.exists() { Ok(()) } else { heal().and(Err(anyhow!("no file is healed"))) }
+        })
+        .await?;
+
         let start = Instant::now();
         wait_until(WAIT_TIMEOUT, async || {
-            // Otherwise it continues only every ten minutes.
-            servers.volume(&["heal", VOLUME])?;
+            heal()?;
 
             let counts = servers.volume(&["heal", VOLUME, "statistics", "heal-count"])?;
             let idle_bricks = counts.lines().filter(|line| line.trim() == "Number of entries: 0").count();
-            let has_files = servers.dir.join("d").join(super::workloads::DATA_FILE).exists();
-            ensure!(idle_bricks == 3 && has_files, "GlusterFS is healing: {counts}");
+            ensure!(idle_bricks == 3, "GlusterFS is healing: {counts}");
             Ok(())
         })
         .await?;
@@ -118,8 +124,10 @@ impl Servers {
 
     /// Runs `gluster volume`.
     fn volume(&self, arguments: &[&str]) -> anyhow::Result<String> {
+        let namespaces = format!("/proc/{}/ns", self.process.pid());
         let mut command = Command::new("nsenter");
-        command.args(["--mount", "--target", &self.process.pid().to_string()]).arg(self.programs.join("gluster"));
+        command.args([format!("--mount={namespaces}/mnt"), format!("--pid={namespaces}/pid_for_children")]);
+        command.arg(self.programs.join("gluster"));
 
         output(command.args(["--mode=script", "volume"]).args(arguments))
     }
