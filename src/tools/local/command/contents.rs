@@ -10,6 +10,7 @@ use crate::command::selection::ROOT;
 use crate::plan::LocalCluster;
 use anyhow::{Context, bail};
 use raftsman_api::lineage::data_dir::STAMP_FILE;
+use raftsman_api::replicated::{COPIES_DIR, MOUNTS_DIR};
 use raftsman_cli::machine::{PLAN_FILE, mount_points, real_path, unmount_matching};
 use raftsman_config::{LOG_STORE_DIRECTORY, NODE_SECRETS_KEY_FILE, key_dir_beside};
 use std::io::ErrorKind;
@@ -38,7 +39,8 @@ const HOST_ENTRIES: [&str; 13] = [
     STAMP_FILE,
 ];
 /// In `HOST.keys`, which keeps them apart from the data that they protect.
-const HOST_KEYS: [&str; 3] = ["disk.key", "backup.key", NODE_SECRETS_KEY_FILE];
+const HOST_KEYS: [&str; 7] =
+    ["host.key", "network-key", "ca.key", "sa.key", "disk.key", "backup.key", NODE_SECRETS_KEY_FILE];
 /// A host creates these, but others may fill them.
 const HOST_PARENTS: [&str; 2] = ["var", "manifests"];
 /// Left by an interrupted atomic write.
@@ -149,13 +151,25 @@ pub fn abandon(cluster: &LocalCluster) -> anyhow::Result<()> {
 /// Unmounts what a host's agent and pods have mounted, and no disk that holds the host's directory, store or volumes.
 pub fn unmount_host(dir: &Path) -> Vec<anyhow::Error> {
     let dir = real_path(dir);
-    unmount_matching(|mount_point| is_hosts_mount(&dir, mount_point))
+    let errors = unmount_matching(|mount_point| is_hosts_mount(&dir, mount_point));
+
+    // The supervisors of other hosts have copies of these mounts, which would keep the loop devices. They go with the mount
+    // points. Nothing is removed recursively, in case a volume is still mounted.
+    for volume in entries(&dir.join("node").join(MOUNTS_DIR)).unwrap_or_default() {
+        let _ = std::fs::remove_dir(volume.join("mount"));
+        let _ = std::fs::remove_file(volume.join("device"));
+    }
+
+    errors
 }
 
 fn is_hosts_mount(host_dir: &Path, mount_point: &Path) -> bool {
     mount_point.strip_prefix(host_dir).is_ok_and(|path| {
         let is_below_node = path.starts_with("node") && path != Path::new("node");
-        path.starts_with("kubelet") || (is_below_node && !path.starts_with(VOLUMES_DIR))
+        path.starts_with("kubelet")
+            || (is_below_node
+                && !path.starts_with(VOLUMES_DIR)
+                && !path.starts_with(Path::new("node").join(COPIES_DIR)))
     })
 }
 
@@ -350,6 +364,10 @@ mod tests {
             "m1/.new-1",
             "m1.keys/disk.key.2",
             "m1.keys/backup.key.10",
+            "m1.keys/ca.key",
+            "m1.keys/sa.key",
+            "n1.keys/host.key",
+            "n1.keys/network-key",
             "n1.keys/secrets.key",
             "n1/var/log/pods/a",
             "n1/node/local-path/pvc-1/a",
