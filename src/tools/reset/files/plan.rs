@@ -27,12 +27,13 @@ const STORE_ENTRIES: [&str; 12] = [
     "lineage",
 ];
 /// In `DATA_DIR/node`, besides the pods and local volumes.
-const NODE_ENTRIES: [&str; 18] = [
+const NODE_ENTRIES: [&str; 19] = [
     LINEAGE_FILE,
     MOUNTS_DIR,
     PROCESS_DIR,
     "populated",
     "desired",
+    "failing-mounts",
     "faults",
     "fencing.json",
     "fencing.new",
