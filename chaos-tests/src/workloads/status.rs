@@ -12,6 +12,7 @@ use anyhow::{Result, bail};
 use async_trait::async_trait;
 use futures::future::join_all;
 use http::Method;
+use parking_lot::Mutex;
 use raftsman_apimachinery::value::At as _;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -128,6 +129,45 @@ async fn delete_deployment(c: &Context) -> Result<()> {
     bail!("no master deleted {path}")
 }
 
+async fn follow_workloads(c: &Context, workloads: &Mutex<UnreadyWorkloads>) {
+    let mut master = 0;
+
+    while !c.is_stopped() {
+        let began = c.now();
+        match unready::read(c, master).await {
+            Ok(found) => workloads.lock().observe(found, began, c.now(), &mut c.record.lock().known_outages),
+            Err(_) => master = (master + 1) % c.api.names().len().max(1),
+        }
+
+        c.pause(SAMPLE_INTERVAL).await;
+    }
+}
+
+/// Whether something has been broken for long enough. The commands cost CPU time that other checks measure.
+fn is_sample_due(c: &Context, workloads: &Mutex<UnreadyWorkloads>) -> bool {
+    let now = c.now();
+    let workloads = workloads.lock();
+    let record = c.record.lock();
+
+    let lasting = record.known_outages.iter().filter(|outage| now < outage.until).map(|outage| outage.from);
+    lasting.chain(workloads.oldest(&record.known_outages)).any(|from| from + DETECTION_TIME <= now)
+}
+
+async fn take_samples(c: &Context, workloads: &Mutex<UnreadyWorkloads>, mut has_deployment: bool) {
+    while !c.is_stopped() {
+        if has_deployment && c.now() >= DEPLOYMENT_LIFETIME {
+            has_deployment = delete_deployment(c).await.is_err();
+        }
+
+        if is_sample_due(c, workloads) {
+            let samples = ask_all(c).await;
+            c.record.lock().status_samples.extend(samples);
+        }
+
+        c.pause(SAMPLE_INTERVAL).await;
+    }
+}
+
 #[async_trait]
 impl Workload for Status {
     fn name(&self) -> &'static str {
@@ -162,35 +202,9 @@ impl Workload for Status {
     }
 
     async fn run(&self, c: &Context) -> Result<()> {
-        let mut has_deployment = self.has_deployment;
-        let mut workloads = UnreadyWorkloads::default();
-        let mut master = 0;
-
-        while !c.is_stopped() {
-            let began = c.now();
-            match unready::read(c, master).await {
-                Ok(found) => workloads.observe(found, began, c.now(), &mut c.record.lock().known_outages),
-                Err(_) => master = (master + 1) % c.api.names().len().max(1),
-            }
-
-            if has_deployment && c.now() >= DEPLOYMENT_LIFETIME {
-                has_deployment = delete_deployment(c).await.is_err();
-            }
-
-            // Only then, because the commands cost CPU time that other checks measure.
-            let now = c.now();
-            let is_due = |outage: &KnownOutage| outage.from + DETECTION_TIME <= now && now < outage.until;
-            let must_ask = {
-                let outages = &c.record.lock().known_outages;
-                outages.iter().any(is_due) || workloads.oldest(outages).is_some_and(|from| from + DETECTION_TIME <= now)
-            };
-            if must_ask {
-                let samples = ask_all(c).await;
-                c.record.lock().status_samples.extend(samples);
-            }
-
-            c.pause(SAMPLE_INTERVAL).await;
-        }
+        // Side by side, because a read from a dead master would delay the samples past the end of an outage.
+        let workloads = Mutex::new(UnreadyWorkloads::default());
+        futures::join!(follow_workloads(c, &workloads), take_samples(c, &workloads, self.has_deployment));
 
         Ok(())
     }
