@@ -89,6 +89,9 @@ fn write(keep: &Keep, json: &str, out: &mut Vec<u8>) -> serde_json::Result<()> {
         Fields(fields) => {
             let all: BTreeMap<String, &RawValue> = serde_json::from_str(json)?;
             let present = fields.iter().filter_map(|(name, keep)| Some((name, keep, all.get(*name)?)));
+            // An empty list would differ from none, so every cordon would be sent to every node.
+            let present =
+                present.filter(|(_, keep, value)| !matches!(keep, Taints(key) if !value.get().contains(*key)));
 
             out.push(b'{');
             for (index, (name, keep, value)) in present.enumerate() {

@@ -310,6 +310,8 @@ fn projection_keeps_only_what_agents_read() {
     ]);
 
     assert_eq!(projected("nodes", &node), kept);
+    let cordoned = json!({ "spec": { "taints": [{ "key": "node.kubernetes.io/unschedulable" }] } });
+    assert_eq!(projected("nodes", &cordoned), json!({ "spec": {} }));
     assert!(serde_json::from_value::<k8s_openapi::api::core::v1::Node>(kept).is_ok());
 
     let endpoint = json!({ "addresses": ["10.244.1.2"], "conditions": { "ready": true }, "nodeName": "n1" });
