@@ -25,13 +25,38 @@ pub enum HostRejection {
 }
 
 impl ObjectCache {
-    /// Returns the change for the network, if there is one.
-    pub fn set_losses(&mut self, losses: Losses) -> Option<Change> {
+    /// Returns the changes for the network, and for the pods that waited for an object which turns out not to exist.
+    pub fn set_losses(&mut self, losses: Losses) -> Vec<Change> {
         let before = std::mem::replace(&mut self.losses, losses);
-        if before.nodes == losses.nodes {
-            return None;
+
+        let mut changes = if before.references && !losses.references { self.absent_references() } else { Vec::new() };
+        if before.nodes != losses.nodes {
+            changes.extend(self.touch_tenants());
         }
 
+        changes
+    }
+
+    fn absent_references(&self) -> Vec<Change> {
+        let mut changes = Vec::new();
+
+        for ((namespace, _), pod) in self.pods() {
+            for (resource, name) in pod.spec.iter().flat_map(mounted_objects) {
+                let name = (namespace.clone(), name.to_owned());
+                if !self.has_reference(resource, &name) {
+                    changes.push(if resource == SECRETS { Change::Secret(name) } else { Change::ConfigMap(name) });
+                }
+            }
+        }
+
+        changes
+    }
+
+    fn has_reference(&self, resource: &str, name: &Name) -> bool {
+        if resource == SECRETS { self.secrets.contains_key(name) } else { self.config_maps.contains_key(name) }
+    }
+
+    fn touch_tenants(&mut self) -> Option<Change> {
         let tenants = self.pods().filter(|(_, pod)| is_tenant_pod(pod, self));
         let names: Vec<Name> = tenants.map(|(name, _)| name.clone()).collect();
         names.iter().for_each(|name| self.network_policies.touch_pod(name));
@@ -67,13 +92,9 @@ impl ObjectCache {
         let namespace = pod.metadata.namespace.clone().unwrap_or_default();
         let (resource, name) = mounted_objects(pod.spec.as_ref()?).find(|(resource, name)| {
             let name = (namespace.clone(), (*name).to_owned());
-            let is_cached = if *resource == SECRETS {
-                self.secrets.contains_key(&name)
-            } else {
-                self.config_maps.contains_key(&name)
-            };
 
-            (self.losses.references && !is_cached) || self.unreadable.contains(&(*resource, name))
+            (self.losses.references && !self.has_reference(resource, &name))
+                || self.unreadable.contains(&(*resource, name))
         })?;
 
         Some(format!("{} {name:?}", resource.trim_end_matches('s')))

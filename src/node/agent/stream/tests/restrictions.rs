@@ -6,7 +6,7 @@ use parking_lot::RwLock;
 use raftsman_api::isolation::{POLICIES, TENANT_POLICY};
 use raftsman_config::Role;
 use raftsman_network::interface::policy::Isolation;
-use raftsman_node_objects::cache::{ObjectCache, PolicyTracker, is_tenant_pod};
+use raftsman_node_objects::cache::{Change, Losses, ObjectCache, PolicyTracker, is_tenant_pod};
 use raftsman_pki::{HostIdentity, REVOCATIONS};
 use raftsman_proto::v1::{Put, Synced};
 use serde_json::{Value, json};
@@ -236,6 +236,10 @@ async fn an_optional_object_whose_file_is_lost_is_not_absent() {
         fs::remove_file(dir.path().join(file)).unwrap();
         let (mut desired, objects, _events) = open(dir.path());
         assert_eq!(awaited(&objects).as_deref(), Some(expected));
+
+        // Nothing else would wake a pod that waits for an object which does not exist.
+        let changes = open(dir.path()).1.write().set_losses(Losses::default());
+        assert!(changes.contains(&Change::ConfigMap(("ns".to_owned(), "none".to_owned()))), "{changes:?}");
 
         full_sync(&mut desired, 0, 60, all.clone());
         assert_eq!(awaited(&objects), None);
