@@ -20,8 +20,13 @@ use std::net::IpAddr;
 /// On a Gateway or GatewayClass: `shared` or `dedicated`.
 pub const MODE_ANNOTATION: &str = "raftsman.io/gateway-address";
 
+/// A Gateway's condition that records its place. Its addresses cannot: the shared one may change, or be missing for a while.
+pub const SHARED_CONDITION: &str = "raftsman.io/SharedAddress";
+
 #[derive(Debug, Default)]
 pub struct Placement {
+    /// Whether it is on the shared address; `None` if its request is invalid, which leaves the record as it is.
+    pub is_shared: Option<bool>,
     /// Published in the Gateway's status.
     pub addresses: Vec<Address>,
     /// Why the Gateway is not accepted.
@@ -68,7 +73,7 @@ pub fn place(
         Mode::Shared => false,
         Mode::Dedicated => !fits_shared.is_empty(),
         Mode::Automatic => {
-            fits_shared.contains(&false) && !(fits_shared.contains(&true) && is_published(gateway, &shared))
+            fits_shared.contains(&false) && !(fits_shared.contains(&true) && was_shared(gateway, &shared))
         }
     };
 
@@ -81,7 +86,12 @@ pub fn place(
 
         let addresses = if uses_shared { shared } else { Vec::new() };
         let pending = ("AddressNotAssigned", "the proxy's Service has no address yet".to_owned());
-        return Placement { pending: addresses.is_empty().then_some(pending), addresses, ..Placement::default() };
+        return Placement {
+            is_shared: Some(uses_shared),
+            pending: addresses.is_empty().then_some(pending),
+            addresses,
+            ..Placement::default()
+        };
     }
 
     let copied = CopiedMetadata::new(class, gateway);
@@ -105,14 +115,21 @@ pub fn place(
                 let local = own.local_ports.get(&state.port());
                 state.sockets.extend(local.map(|local| ListenerId { port, local_port: Some(*local) }));
             }
-            Placement { addresses: own.addresses, selects_pool, copied, ..Placement::default() }
+            Placement { is_shared: Some(false), addresses: own.addresses, selects_pool, copied, ..Placement::default() }
         }
-        Err(problem) => Placement { pending: Some(problem), selects_pool, copied, ..Placement::default() },
+        Err(problem) => {
+            Placement { is_shared: Some(false), pending: Some(problem), selects_pool, copied, ..Placement::default() }
+        }
     }
 }
 
-/// Whether the Gateway's status lists one of `addresses`.
-fn is_published(gateway: &Gateway, addresses: &[Address]) -> bool {
+/// Whether the Gateway's status has it on the shared address. Release 0.2.0 has only listed one of its `addresses`.
+fn was_shared(gateway: &Gateway, addresses: &[Address]) -> bool {
+    let mut conditions = gateway.status.get("conditions").and_then(Value::as_array).into_iter().flatten();
+    if let Some(recorded) = conditions.find(|condition| condition["type"] == SHARED_CONDITION) {
+        return recorded["status"] == "True";
+    }
+
     let published = gateway.status.get("addresses").and_then(Value::as_array).into_iter().flatten();
     let mut values = published.filter_map(|address| address.get("value")?.as_str());
 

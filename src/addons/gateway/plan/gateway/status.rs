@@ -135,6 +135,10 @@ pub(super) fn gateway(state: &GatewayState<'_>, now: jiff::Timestamp) -> Option<
         Condition::unless("Programmed", not_programmed.as_ref()),
         Condition::unless("ResolvedRefs", unresolved.as_ref()),
     ];
+    all.extend(placement.is_shared.map(|is_shared| match is_shared {
+        true => Condition::new_true(super::address::SHARED_CONDITION, "Shared"),
+        false => Condition::new_false(super::address::SHARED_CONDITION, "NotShared", ""),
+    }));
     if state.listeners.iter().filter_map(ListenerState::client_check).any(|check| !check.handshake.required) {
         let message = "clients without a valid certificate are admitted (AllowInsecureFallback)".to_owned();
         all.push(Condition {

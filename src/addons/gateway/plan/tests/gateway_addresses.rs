@@ -106,6 +106,12 @@ fn new_listener_does_not_move_a_gateway_off_the_shared_address() {
     assert_eq!(condition(&gate["listeners"][1]["conditions"], "Accepted"), "!PortUnavailable");
     assert!(gate.to_string().contains(DEDICATED), "{gate}");
 
+    // It also stays when the shared address changes.
+    let earlier = format!("status: {}\n---\n", gate.to_string().replace("192.0.2.1", "192.0.2.9"));
+    let later = plan_of(&[&gateway("", &both, "").replace("---\n", &earlier), ROUTE]);
+    assert!(later.services.is_empty());
+    assert_eq!(lookup(&later, "x/"), "1");
+
     for spec in [
         published_at("192.0.2.1", DEDICATED, &both),
         published_at("192.0.2.1", "", OTHER_PORT),
