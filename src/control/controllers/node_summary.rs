@@ -22,6 +22,7 @@ pub(crate) const PRESSURES: &[(&str, &str)] = &[
     ("MemoryPressure", "node.kubernetes.io/memory-pressure"),
     ("DiskPressure", "node.kubernetes.io/disk-pressure"),
     ("PIDPressure", "node.kubernetes.io/pid-pressure"),
+    ("HugePagesUnlimited", "raftsman.io/huge-pages-unlimited"),
     ("NetworkUnavailable", "node.kubernetes.io/network-unavailable"),
 ];
 

@@ -26,6 +26,8 @@ pub struct MachineInfo {
     pub system_uuid: String,
     /// Changes on every reboot.
     pub boot_id: String,
+    /// Why no new pod starts, if the host has huge pages that it cannot limit.
+    pub huge_page_problem: Option<String>,
     /// Whether AppArmor is available.
     pub app_armor: bool,
     /// Whether pods can use user namespaces.
@@ -82,6 +84,7 @@ impl MachineInfo {
             system_uuid: if uuid.is_empty() { machine_id.clone() } else { uuid },
             machine_id,
             boot_id: read_trimmed("/proc/sys/kernel/random/boot_id"),
+            huge_page_problem: raftsman_runtime::check_huge_page_limits().err().map(|error| error.to_string()),
             app_armor: raftsman_runtime::has_app_armor(),
             user_namespaces: raftsman_runtime::has_user_namespaces(),
         }

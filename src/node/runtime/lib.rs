@@ -44,6 +44,14 @@ pub fn share_mounts(directory: &std::path::Path) -> std::io::Result<()> {
     raftsman_sys::make_shared(directory)
 }
 
+/// Checks that new pods can be kept from this host's huge pages.
+///
+/// # Errors
+/// Why they cannot, and so do not start.
+pub fn check_huge_page_limits() -> std::io::Result<()> {
+    cgroup::require_huge_page_limits(&cgroup::Hierarchies::detect()?, cgroup::POOLS_DIR.as_ref())
+}
+
 /// Moves this process into an existing cgroup, in every hierarchy.
 ///
 /// # Errors

@@ -19,7 +19,8 @@ use std::time::Duration;
 /// Of log sinks, and of conditions. They come from the node, which is not trusted.
 const MAX_REPORTS: usize = 8;
 /// The conditions under which a node evicts or refuses pods.
-const PRESSURES: [&str; 4] = ["MemoryPressure", "DiskPressure", "PIDPressure", "NetworkUnavailable"];
+const PRESSURES: [&str; 5] =
+    ["MemoryPressure", "DiskPressure", "PIDPressure", "NetworkUnavailable", "HugePagesUnlimited"];
 
 pub fn judge(object: &Object) -> Vec<Finding> {
     let node = parse(object);

@@ -198,7 +198,7 @@ fn node_addresses(config: &HostConfig) -> Vec<NodeAddress> {
         .collect()
 }
 
-fn node_conditions(network: Result<(), Option<&str>>, since: Timestamp) -> Vec<NodeCondition> {
+fn node_conditions(machine: &MachineInfo, network: Result<(), Option<&str>>, since: Timestamp) -> Vec<NodeCondition> {
     vec![
         condition(
             "MemoryPressure",
@@ -221,8 +221,21 @@ fn node_conditions(network: Result<(), Option<&str>>, since: Timestamp) -> Vec<N
             "the node has sufficient PID available",
             since,
         ),
+        huge_page_condition(machine, since),
         ready_condition(network, since),
     ]
+}
+
+/// Masters turn it into a `NoSchedule` taint. Reporting the node as not ready would also evict its running pods.
+fn huge_page_condition(machine: &MachineInfo, since: Timestamp) -> NodeCondition {
+    let (status, reason, message) = match &machine.huge_page_problem {
+        Some(problem) => (ConditionStatus::True, "NoController", format!("{problem}; then restart raftsman")),
+        None => {
+            (ConditionStatus::False, "LimitedOrAbsent", "pods get only the huge pages that they request".to_owned())
+        }
+    };
+
+    condition("HugePagesUnlimited", status, reason, &message, since)
 }
 
 fn largest_images(images: &[ImageInfo]) -> Vec<ContainerImage> {
@@ -273,7 +286,7 @@ pub fn build_node(
         addresses: Some(node_addresses(config)),
         allocatable: Some(allocatable(machine, &config.kubelet)),
         capacity: Some(node_capacity(machine, &config.kubelet)),
-        conditions: Some(node_conditions(network, since)),
+        conditions: Some(node_conditions(machine, network, since)),
         // Masters and nodes dial this port for gRPC. It also serves the kubelet API.
         daemon_endpoints: Some(NodeDaemonEndpoints {
             kubelet_endpoint: Some(DaemonEndpoint { port: i32::from(config.ports.node) }),
@@ -358,6 +371,14 @@ mod tests {
         let huge_pages = huge_pages.iter().copied().collect();
         let detected = MachineInfo::detect(std::path::Path::new("/"));
         MachineInfo { cpus: 4, memory: 8 << 30, huge_pages, disk: 100 << 30, ..detected }
+    }
+
+    #[test]
+    fn a_node_that_cannot_limit_huge_pages_says_so() {
+        for (problem, status) in [(Some("no controller".to_owned()), "True"), (None, "False")] {
+            let machine = MachineInfo { huge_page_problem: problem, ..machine(&[]) };
+            assert_eq!(huge_page_condition(&machine, Timestamp::UNIX_EPOCH).status, status);
+        }
     }
 
     #[test]
