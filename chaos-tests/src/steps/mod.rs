@@ -81,6 +81,7 @@ mod rebalance;
 mod registry;
 mod renewal;
 mod repair;
+mod replicated_volume;
 mod reset;
 mod roles;
 mod s3_backup;
@@ -358,6 +359,7 @@ fn fencing() -> Vec<(&'static str, Step)> {
         ("history: a compacted revision returns 410, and clients can resume", expired::compacted_revision),
         ("fencing: a node is cut off, and nothing runs twice", fencing::partitioned_node),
         ("fencing: a StatefulSet member is reassigned", fencing::stateful_pod_replaced),
+        ("fencing: a replicated volume survives its node", replicated_volume::survives_its_node),
         ("fencing: all masters are down, and nothing is restarted or moved", fencing::control_plane_outage),
         ("fencing: a power cut of the whole cluster", fencing::power_cut),
     ]

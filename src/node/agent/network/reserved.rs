@@ -55,8 +55,10 @@ impl Reserved {
             ips.extend(remote.nodes.iter().map(|node| node.address));
         }
 
-        let mut node_ports =
-            BTreeSet::from([config.ports.node, config.ports.volumes].map(|port| (Protocol::Tcp, port)));
+        let mut node_ports = BTreeSet::from([(Protocol::Tcp, config.ports.node)]);
+        if cache.volumes().any(|volume| raftsman_api::replicated::group_name(volume).is_some()) {
+            node_ports.insert((Protocol::Tcp, config.ports.volumes));
+        }
         node_ports.extend(tunnel_ports.iter().map(|port| (Protocol::Udp, *port)));
 
         let mut ports = node_ports.clone();
