@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 /// synced. A record has 16 bytes, so none spans two blocks.
 const WRITER: &str = "trap exit TERM; touch /data/numbers; n=$(($(wc -c < /data/numbers) / 16)); \
     awk '$1 + 0 != NR { exit 1 }' /data/numbers || exit 1; echo found $n; \
-    while printf '%015d\\\\n' $((n + 1)) | dd of=/data/numbers bs=16 seek=$n conv=notrunc,fsync 2> /dev/null; \
+    while printf '%15d\\\\n' $((n + 1)) | dd of=/data/numbers bs=16 seek=$n conv=notrunc,fsync 2> /dev/null; \
     do echo synced $((++n)); sleep 0.02; done";
 
 const STATEFUL_SET: &str = r#"
