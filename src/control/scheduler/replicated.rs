@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::core::v1::{Node, PersistentVolume};
 use raftsman_api::nat::private_network;
-use raftsman_api::replicated::{NodeStorage, Record, group_name};
+use raftsman_api::replicated::{NodeStorage, Placement, Record, group_name};
 use raftsman_reconciler::objects::{self, NODES};
 use raftsman_state::{Key, View};
 use std::collections::BTreeSet;
@@ -15,7 +15,9 @@ pub struct ReplicatedVolume {
     copies: BTreeSet<String>,
     /// Those whose copy is healthy.
     healthy: BTreeSet<String>,
-    /// The node whose pods use it.
+    /// The nodes that are not ready, or whose copy has stopped.
+    lost: BTreeSet<String>,
+    /// The node whose pods use it, unless only others have a healthy copy.
     holder: Option<String>,
 }
 
@@ -28,19 +30,29 @@ impl ReplicatedVolume {
     pub(crate) fn of(volume: &PersistentVolume) -> Option<Self> {
         group_name(volume)?;
         let record = Record::of(volume);
-        let healthy = record.nodes.iter().filter(|(_, placement)| placement.is_healthy);
+        let nodes = |is_included: fn(&Placement) -> bool| -> BTreeSet<String> {
+            record.nodes.iter().filter(|(_, placement)| is_included(placement)).map(|(node, _)| node.clone()).collect()
+        };
+
+        let healthy = nodes(|placement| placement.is_healthy);
+        let holder = record.attachment.as_ref().filter(|order| !order.pods.is_empty()).map(|order| order.node.clone());
 
         Some(Self {
             size: record.group.as_ref().map_or(0, |group| group.size),
             copies: record.group.iter().flat_map(|group| group.voters()).map(|voter| voter.node.clone()).collect(),
-            healthy: healthy.map(|(node, _)| node.clone()).collect(),
-            holder: record.attachment.filter(|order| !order.pods.is_empty()).map(|order| order.node),
+            lost: nodes(|placement| placement.lost_since.is_some()),
+            holder: holder.filter(|node| healthy.is_empty() || healthy.contains(node)),
+            healthy,
         })
     }
 }
 
 /// Whether the node has a copy of each volume, or room for those that it lacks.
 pub(crate) fn can_serve(volumes: &[ReplicatedVolume], node: &str, view: &View) -> bool {
+    if volumes.iter().any(|volume| volume.lost.contains(node)) {
+        return false;
+    }
+
     let lacking = volumes.iter().filter(|volume| !volume.copies.contains(node));
     let Some(size) = lacking.map(|volume| volume.size).reduce(u64::saturating_add) else { return true };
 
@@ -81,7 +93,13 @@ mod tests {
     fn the_holder_comes_first_and_then_the_nodes_that_have_the_most_data() {
         let volume = |size, nodes: [&str; 3], holder: Option<&str>| {
             let copies = BTreeSet::from(nodes.map(str::to_owned));
-            ReplicatedVolume { size, healthy: copies.clone(), copies, holder: holder.map(str::to_owned) }
+            ReplicatedVolume {
+                size,
+                healthy: copies.clone(),
+                copies,
+                lost: BTreeSet::new(),
+                holder: holder.map(str::to_owned),
+            }
         };
 
         assert_eq!(preferred_nodes(&[volume(1, ["a", "b", "c"], Some("b"))]), [vec!["b"], vec!["a", "c"]]);

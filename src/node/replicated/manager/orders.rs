@@ -30,7 +30,10 @@ impl Situation<'_> {
     }
 
     fn task(&self) -> Option<Operation> {
-        self.record.task.as_ref().filter(|task| task.node == self.node).map(|task| task.operation.clone())
+        // A task that was left in the record could create the copy again after its deletion.
+        let task = self.record.task.as_ref().filter(|_| DeleteOrder::from_volume(self.volume).is_none())?;
+
+        (task.node == self.node).then(|| task.operation.clone())
     }
 
     /// A copy of another history is not this volume's to delete.
@@ -95,5 +98,6 @@ mod tests {
 
         assert_eq!(jobs("", &record(2), false), [Job::Run(Operation::Create { size: 1 })]);
         assert_eq!(jobs("", &record(1), false), []);
+        assert_eq!(jobs("1/claim", &record(2), false), [], "the volume is being deleted");
     }
 }

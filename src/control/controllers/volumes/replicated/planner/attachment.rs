@@ -2,7 +2,10 @@
 
 use super::{Planner, task};
 use crate::volumes::replicated::facts::{Silence, User};
-use raftsman_api::replicated::{Attachment, Group, Operation, Task};
+use raftsman_api::replicated::{Attachment, Group, HealthState, Operation, Task};
+
+/// How long a ready node that the other copies cannot reach is left to flush and detach.
+const ISOLATION_SECONDS: i64 = 60;
 
 impl<'a> Planner<'a> {
     /// The pod that gets the volume next. One on a node that is not ready could not take it up.
@@ -56,7 +59,7 @@ impl<'a> Planner<'a> {
 
     fn new_order(&self, group: &Group) -> Option<Attachment> {
         let user = self.next_user().filter(|user| self.can_attach(group, &user.node))?;
-        if self.record.is_new || self.facts.recovery.is_some() {
+        if self.record.is_new || self.is_recovering() {
             return None;
         }
 
@@ -77,6 +80,27 @@ impl<'a> Planner<'a> {
         Attachment { pods, ..order }
     }
 
+    /// Whether the node was deleted, or the copies that work cannot reach its volume process.
+    fn is_unreachable(&self, group: &Group, node: &str) -> bool {
+        let mut reports =
+            group.voters().filter(|voter| self.is_current(voter)).filter_map(|voter| self.report(&voter.node));
+
+        !self.facts.nodes.contains_key(node)
+            || reports.any(|report| report.unreachable.iter().any(|other| other == node))
+    }
+
+    /// Whether the holder has no pod left, and reaches the masters but not the other copies.
+    fn cannot_detach(&self, group: &Group, order: &Attachment) -> bool {
+        let health = &self.record.health;
+        let has_waited =
+            health.state == HealthState::Degraded && self.facts.now.saturating_sub(health.since) >= ISOLATION_SECONDS;
+
+        has_waited
+            && order.pods.is_empty()
+            && self.report(&order.node).is_some_and(|report| !report.is_current && !report.is_mounted)
+            && self.is_unreachable(group, &order.node)
+    }
+
     /// A revocation is always safe, but it costs the writes that the node has not synced. So a node that can is left to
     /// unmount and detach by itself.
     pub(super) fn revocation(&self, group: &Group, knows_silence: bool) -> Option<Task> {
@@ -88,11 +112,16 @@ impl<'a> Planner<'a> {
 
         let silence = if knows_silence { self.facts.holder_silence } else { Silence::Brief };
         let is_given_up = |user: &User| user.is_releasable || (user.is_terminating && silence == Silence::LongLost);
+        let users: Vec<&User> = self.facts.users.iter().filter(|user| user.node == order.node).collect();
+
+        // If only its agent is silent, the node may be running a pod that the masters have forgotten.
+        let is_wanted = !users.is_empty() || self.next_user().is_some() || self.is_unreachable(group, &order.node);
         let is_abandoned = silence >= Silence::Lost
             && !self.facts.is_ready(&order.node)
-            && self.facts.users.iter().filter(|user| user.node == order.node).all(is_given_up);
+            && is_wanted
+            && users.into_iter().all(is_given_up);
 
-        if !has_begun && !has_lost_copy && !is_abandoned {
+        if !has_begun && !has_lost_copy && !is_abandoned && !self.cannot_detach(group, order) {
             return None;
         }
 

@@ -14,6 +14,7 @@ mod membership;
 
 use super::facts::Facts;
 use super::placement::choose;
+use health::Condition;
 use raftsman_api::replicated::{
     COPIES, CopyId, CopyReport, CopyState, Group, Member, NodeStorage, Operation, Record, Scrub, Task,
 };
@@ -160,17 +161,31 @@ impl<'a> Planner<'a> {
         }
     }
 
-    fn learn_group(&mut self) {
-        let record = &mut self.record;
-        let own = self
-            .facts
-            .reports
-            .values()
-            .filter(|report| report.id().is_some_and(|id| Some(id.lineage) == record.lineage));
+    /// Any node gets into the record by listing an orphan, so only members are believed, unless the group may have left
+    /// the nodes that the record knows.
+    fn is_credible(&self, node: &str) -> bool {
+        let is_member = |group: &Group| group.members.iter().any(|member| member.node == node);
+        let may_have_moved = |group: &Group| {
+            self.healthy_copies() == 0 && group.voters().any(|voter| self.condition(voter) >= Condition::Overdue)
+        };
 
-        record.is_unformatted &= !own.clone().any(|report| report.is_mounted);
-        record.group =
-            own.filter_map(|report| report.group.clone()).chain(record.group.take()).max_by_key(Group::version);
+        self.facts.nodes.contains_key(node)
+            && self.record.group.as_ref().is_none_or(|group| is_member(group) || may_have_moved(group))
+    }
+
+    fn learn_group(&mut self) {
+        let facts = self.facts;
+        let is_own = |report: &CopyReport| report.id().is_some_and(|id| Some(id.lineage) == self.record.lineage);
+        let own = facts.reports.iter().filter(|(node, report)| is_own(report) && self.is_credible(node));
+        let own: Vec<&CopyReport> = own.map(|(_, report)| report).collect();
+
+        // A false report must not outlast its Node.
+        let record = &mut self.record;
+        let known =
+            record.group.take().filter(|_| record.nodes.keys().all(|node| facts.nodes.contains_key(node.as_str())));
+
+        record.is_unformatted &= !own.iter().any(|report| report.is_mounted);
+        record.group = own.iter().filter_map(|report| report.group.clone()).chain(known).max_by_key(Group::version);
 
         for member in record.group.iter().flat_map(|group| &group.members) {
             let placement = record.nodes.entry(member.node.clone()).or_default();
@@ -182,7 +197,9 @@ impl<'a> Planner<'a> {
         if self.record.lineage.is_none() {
             return self.found_group();
         }
-        if self.facts.recovery.is_some() {
+
+        // A request for a plan may have been left behind, so it holds up nothing that could succeed.
+        if self.is_recovering() || (self.facts.recovery.is_some() && self.healthy_copies() == 0) {
             return self.recovery();
         }
 
@@ -192,6 +209,7 @@ impl<'a> Planner<'a> {
             .or_else(|| self.clean_up(&group))
             .or_else(|| self.expansion(&group))
             .or_else(|| self.scrub(&group))
+            .or_else(|| self.recovery())
     }
 
     /// A node that has not listed its orphans since a restore. The record of a new volume may be older than a group that
@@ -255,12 +273,17 @@ impl<'a> Planner<'a> {
         task(ordered.or(self.record.nodes.keys().next())?, Operation::Create { size: facts.size })
     }
 
-    fn recovery(&self) -> Option<Task> {
-        let request = self.facts.recovery.as_ref()?;
-        let has_copy = self.report(&request.node)?.id()?.lineage == request.lineage
-            && self.record.lineage == Some(request.lineage);
+    fn is_recovering(&self) -> bool {
+        self.facts.recovery.as_ref().is_some_and(|request| request.accepted_plan.is_some())
+    }
 
-        if has_copy { task(&request.node, request.operation()) } else { None }
+    fn recovery(&self) -> Option<Task> {
+        let request = self.facts.recovery.as_ref().filter(|request| self.record.lineage == Some(request.lineage))?;
+        let has_copy = self.report(&request.node)?.id().is_some_and(|id| id.lineage == request.lineage);
+
+        // The copy stops while it is recovered, and its new lineage is learned only while the task stands.
+        let wanted = task(&request.node, request.operation());
+        if has_copy || wanted == self.record.task { wanted } else { None }
     }
 
     fn expansion(&mut self, group: &Group) -> Option<Task> {

@@ -231,3 +231,35 @@ fn a_volume_without_a_record_never_creates_copies() {
     fixture.report_group(3, None);
     assert_eq!((fixture.record().health.state, fixture.record().is_unformatted), (HealthState::Healthy, false));
 }
+
+#[test]
+fn a_node_that_claims_to_have_an_orphan_cannot_release_an_attachment() {
+    let mut fixture = Fixture::new(FIRST_LEVEL, &["a", "b", "c", "a"]);
+    fixture.add_claim(|_| {});
+    fixture.settle();
+    fixture.report_group(0, None);
+    fixture.add_pod("db", "n1");
+    fixture.report_group(1, held_by("n1", false));
+
+    let storage = NodeStorage { orphans: [("pvc-c".to_owned(), Orphan::default())].into(), ..NodeStorage::default() };
+    fixture.cluster.edit(&Key::new(&NODES, "", "n4"), |node| {
+        node["metadata"]["annotations"][STORAGE_ANNOTATION] = storage.annotation().into();
+    });
+    fixture.settle();
+
+    let group = fixture.record().group;
+    let forged = CopyReport {
+        state: CopyState::Running(CopyId { lineage: LINEAGE, member: 4 }),
+        group: group.clone().map(|group| Group { holder: None, membership: u64::MAX, ..group }),
+        ..CopyReport::default()
+    };
+    fixture.cluster.edit(&Fixture::volume_key(), |volume| {
+        let annotation = &mut volume["metadata"]["annotations"][REPORTS_ANNOTATION];
+        let mut reports: Reports = serde_json::from_str(annotation.as_str().unwrap()).unwrap();
+        reports.insert("n4".to_owned(), forged);
+        *annotation = json!(reports).to_string().into();
+    });
+    fixture.settle();
+
+    assert_eq!(fixture.record().group, group);
+}
