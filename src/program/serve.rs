@@ -256,12 +256,13 @@ pub fn run_resolver(args: &[String]) -> ExitCode {
     }
 }
 
-/// Runs the volume process or a keeper, if the arguments name one. Both must begin with a single thread.
+/// Runs the volume process or one of its helpers, if the arguments name one. All must begin with a single thread.
 pub fn run_if_volume_process(args: &[String]) -> Option<std::io::Result<()>> {
     use raftsman_node_replicated::process;
 
     match args.get(1)?.as_str() {
         process::KEEPER_COMMAND => Some(process::keeper_main(&args[2..])),
+        process::ACTION_COMMAND => Some(process::action_main(&args[2..])),
         process::COMMAND => {
             logging::init();
             Some(process::main(&args[2..]))

@@ -39,7 +39,7 @@ pub(crate) struct Settings {
     /// A request that timed out may arrive after a later one.
     pub serial: u64,
     pub peers: BTreeMap<String, Peer>,
-    /// For each volume, the nodes that the controller has placed it on.
+    /// For each volume, the nodes that the controller admits to it.
     pub placements: BTreeMap<String, BTreeSet<String>>,
     pub mounts: BTreeMap<String, Mount>,
     /// The volumes of each pod, by its UID. A pod's lease ends for good if one of them is not among `mounts`.
@@ -51,6 +51,8 @@ pub(crate) struct Peer {
     pub address: Option<IpAddr>,
     /// Its certificates are void if they were issued at or before this time.
     pub revoked_until: Option<i64>,
+    /// The agent has lost its list of revocations, so what the process already knows is better.
+    pub is_uncertain: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -190,6 +190,7 @@ impl Plan {
 
     /// Continues after errors and returns them.
     async fn execute(&self, host: &Host) -> Vec<anyhow::Error> {
+        crate::pods::flush_replicated_volumes(host);
         let mut errors = self.cgroups.remove();
 
         // The resolver is elsewhere if it failed to enter the supervisors' cgroup.

@@ -3,10 +3,14 @@
 use crate::host::Host;
 use raftsman_cli::machine::Cgroups;
 use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::sync::mpsc;
+use std::time::Duration;
 
 const SUPERVISORS: &str = "supervisors";
 /// The shortest UID that raftsman generates: that of a static pod.
 const MIN_UID_LENGTH: usize = 32;
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The parent cgroup is not killed as a whole: local clusters are below the default one.
 #[derive(Default)]
@@ -55,6 +59,26 @@ impl PodCgroups {
         }
 
         errors
+    }
+}
+
+/// Replicated volumes live on without this host, so they get what it has cached. Killing the volume process afterwards ends the
+/// flushes that still wait for a quorum.
+pub fn flush_replicated_volumes(host: &Host) {
+    let mounts = fs::read_dir(host.node_dir().join(raftsman_api::replicated::MOUNTS_DIR));
+    let (sender, results) = mpsc::channel();
+
+    for mount in mounts.into_iter().flatten().flatten() {
+        let sender = sender.clone();
+        std::thread::spawn(move || {
+            let _ = File::open(mount.path().join("mount")).and_then(|root| raftsman_sys::sync_file_system(&root));
+            drop(sender);
+        });
+    }
+    drop(sender);
+
+    if results.recv_timeout(FLUSH_TIMEOUT) == Err::<(), _>(mpsc::RecvTimeoutError::Timeout) {
+        eprintln!("Warning: a replicated volume was not flushed in time, and loses the writes that were not synced.");
     }
 }
 

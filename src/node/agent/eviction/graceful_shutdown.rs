@@ -16,6 +16,7 @@ use raftsman_config::{HostConfig, KubeletConfig};
 use raftsman_node_objects::cache::{Name, ObjectCache};
 use raftsman_node_objects::pod::{is_static, is_terminal};
 use raftsman_node_objects::time::duration_from_secs;
+use raftsman_node_replicated::Manager;
 use raftsman_node_volumes::CsiDrivers;
 use raftsman_runtime::interface::Pods;
 use raftsman_util::panic_guard::try_catch_blocking;
@@ -51,6 +52,7 @@ pub struct GracefulShutdown {
     pub is_host_shutting_down: fn() -> bool,
     pub pods: Arc<dyn Pods>,
     pub drivers: Arc<CsiDrivers>,
+    pub replicated: Option<Arc<Manager>>,
     pub cache: Arc<RwLock<ObjectCache>>,
     pub outbox: Arc<Outbox>,
     /// Set before the first pod is stopped. The node then admits no pod, and is not ready.
@@ -86,18 +88,25 @@ impl GracefulShutdown {
         tracing::info!("node is shutting down; terminating pods");
         let overhead = 2 * (STOP_TOLERANCE_PERIOD + FINAL_REPORT_TIMEOUT) + SUPERVISOR_STOP_TIMEOUT;
         let has_fenced_volumes = !self.drivers.fenced_mount_points(self.pods.as_ref()).is_empty();
-        let overhead = if has_fenced_volumes { overhead + VOLUME_FLUSH_TIMEOUT } else { overhead };
+        let replicated = self.replicated.as_deref().filter(|manager| !manager.mounted_volumes().is_empty());
+        let overhead =
+            if has_fenced_volumes || replicated.is_some() { overhead + VOLUME_FLUSH_TIMEOUT } else { overhead };
         on_begin(ordinary.saturating_add(critical).saturating_add(overhead));
         self.shutting_down.send_replace(true);
 
         self.stop_pods(Phase::Ordinary, ordinary).await;
         self.stop_pods(Phase::Critical, critical).await;
 
-        if timeout(VOLUME_FLUSH_TIMEOUT, self.flush_fenced_volumes()).await.is_err() {
-            tracing::warn!("some fenced volumes were not flushed in time");
+        let flushed = futures::future::join(self.flush_fenced_volumes(), flush_replicated_volumes(replicated));
+        if timeout(VOLUME_FLUSH_TIMEOUT, flushed).await.is_err() {
+            tracing::warn!("some fenced or replicated volumes were not flushed in time");
         }
         if timeout(SUPERVISOR_STOP_TIMEOUT, self.stop_supervisors()).await.is_err() {
             tracing::warn!("some pod supervisors did not stop in time");
+        }
+
+        if let Some(manager) = replicated {
+            manager.shut_down().await;
         }
     }
 
@@ -182,6 +191,18 @@ impl GracefulShutdown {
         };
         futures::future::join_all(uids.into_iter().map(stop)).await;
     }
+}
+
+/// A pod that runs again after the boot keeps its volumes mounted, so nothing else flushes them while the network is up.
+async fn flush_replicated_volumes(manager: Option<&Manager>) {
+    let Some(manager) = manager else { return };
+    let flush = |volume: String| async move {
+        if let Err(error) = manager.flush(&volume).await {
+            tracing::warn!(volume, %error, "failed to flush a replicated volume");
+        }
+    };
+
+    futures::future::join_all(manager.mounted_volumes().into_iter().map(flush)).await;
 }
 
 fn is_final(pod: &Pod, kubelet: &KubeletConfig) -> bool {

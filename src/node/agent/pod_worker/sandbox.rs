@@ -211,7 +211,10 @@ impl Sandbox {
         let mut errors = Vec::new();
         match self.metrics.runtime_call(operation, stop_sandbox).await {
             Ok(()) | Err(RuntimeError::NotFound(_)) => {}
-            Err(error) => errors.push(error.to_string()),
+            Err(error) => {
+                self.volumes.replicated.iter().for_each(|manager| manager.give_up_on(&self.handle.uid));
+                errors.push(error.to_string());
+            }
         }
 
         // A process that could not be killed may still use its devices.

@@ -25,6 +25,10 @@ pub enum HostRejection {
 }
 
 impl ObjectCache {
+    pub fn losses(&self) -> Losses {
+        self.losses
+    }
+
     /// Returns the change for the network, if there is one.
     pub fn set_losses(&mut self, losses: Losses) -> Option<Change> {
         let before = std::mem::replace(&mut self.losses, losses);

@@ -1,16 +1,14 @@
 //! Mounts a volume's snapshot for a backup, and a new volume for a restore.
 
 use super::client::CallError;
-use super::mounts::mount_file_system;
 use super::{Manager, MountError, blocking, unique_number};
-use crate::process::keeper_command;
+use crate::process::{Action, keeper_command};
 use crate::protocol::{self, Request};
 use k8s_openapi::api::core::v1::PersistentVolume;
 use raftsman_api::replicated::{RESTORE_USER, Record, group_name};
 use raftsman_node_block_device::Volume;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
-use std::fs::File;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -99,16 +97,8 @@ impl Manager {
     /// Writes the volume's page cache back, if it is mounted here. Waits for as long as there is no quorum.
     pub async fn flush(&self, name: &str) -> Result<(), MountError> {
         let Some(entry) = self.entry(name).filter(|entry| !entry.has_ended) else { return Ok(()) };
-        let root = entry.mount.volume(&self.config, name).mount_point();
 
-        let flush = move || {
-            if raftsman_sys::is_mount_point(&root) {
-                raftsman_sys::sync_file_system(&File::open(&root)?)
-            } else {
-                Ok(())
-            }
-        };
-        Ok(blocking(flush).await?)
+        Ok(self.act(name, entry.mount, Action::Flush).await?)
     }
 
     /// The next agent removes it if this one dies.
@@ -167,11 +157,8 @@ impl Manager {
         let mount = self.create_mount(name, attachment).await?;
         self.wait_until_served(mount).await?;
 
-        let volume = mount.volume(&self.config, name);
-        let may_format = record.is_unformatted;
-        let mount =
-            move || mount_file_system(&volume, may_format).map(|()| volume.mount_point()).map_err(io::Error::other);
-        Ok(blocking(mount).await?)
+        self.act(name, mount, Action::Mount { may_format: record.is_unformatted }).await?;
+        Ok(mount.volume(&self.config, name).mount_point())
     }
 }
 

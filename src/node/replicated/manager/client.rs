@@ -50,15 +50,20 @@ impl Client {
         Ok(stream)
     }
 
-    /// Returns once a process of this binary listens. Blocks.
+    /// Returns once a process of this binary and configuration listens. Blocks.
     pub fn ensure_running(&self) -> io::Result<()> {
         if let Some(pid) = self.find()? {
             let file = |path: &str| fs::metadata(path).map(|file| (file.dev(), file.ino()));
-            if file(&format!("/proc/{pid}/exe"))? == file(OWN_PROGRAM)? {
+            let arguments = fs::read_to_string(format!("/proc/{pid}/cmdline"))?;
+            let config = serde_json::to_string(&self.config)?;
+
+            if file(&format!("/proc/{pid}/exe"))? == file(OWN_PROGRAM)?
+                && arguments.split('\0').any(|argument| argument == config)
+            {
                 return Ok(());
             }
 
-            tracing::info!(pid, "replacing the volume process with this binary");
+            tracing::info!(pid, "replacing the volume process, because the binary or the configuration has changed");
             self.stop()?;
         }
 

@@ -1,7 +1,8 @@
 //! The work on a volume that goes on in the background for as long as it is wanted.
 
+use super::Manager;
 use super::client::CallError;
-use super::{Manager, blocking};
+use crate::process::Action;
 use crate::protocol::{AttachmentId, Request};
 use parking_lot::Mutex;
 use raftsman_api::replicated::Operation;
@@ -115,7 +116,6 @@ impl Manager {
         }
 
         let entry = self.entry(&name).ok_or_else(|| io::Error::other("the volume is not mounted"))?;
-        let volume = entry.mount.volume(&self.config, &name);
-        blocking(move || volume.grow().map_err(io::Error::other)).await
+        self.act(&name, entry.mount, Action::Grow).await
     }
 }

@@ -17,7 +17,7 @@ use client::{CallError, Client};
 use k8s_openapi::api::core::v1::PersistentVolume;
 use mounts::MountTable;
 use parking_lot::{Mutex, RwLock};
-use raftsman_api::replicated::{CopyReport, NodeStorage, Record, group_name};
+use raftsman_api::replicated::{CopyReport, NodeStorage, Operation, Record, group_name};
 use raftsman_config::HostConfig;
 use raftsman_node_objects::cache::{ObjectCache, internal_ips};
 use raftsman_util::keyed_locks::KeyedLocks;
@@ -25,6 +25,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, watch};
 
@@ -55,6 +56,7 @@ pub struct Manager {
     changed: Notify,
 
     is_needed: watch::Sender<bool>,
+    is_shut_down: AtomicBool,
     /// `None` while there is no volume process.
     inventory: watch::Sender<Option<Arc<Inventory>>>,
     failure: Mutex<Option<Failure>>,
@@ -62,6 +64,8 @@ pub struct Manager {
     settings: tokio::sync::Mutex<Option<Settings>>,
 
     mounts: Mutex<MountTable>,
+    /// The UIDs of the pods that could not be killed.
+    stuck_pods: Mutex<BTreeSet<String>>,
     /// Held while a volume is mounted, grown, unmounted or detached.
     mounting: KeyedLocks<String>,
     /// Held from the check for space until a new copy has taken it.
@@ -89,10 +93,12 @@ impl Manager {
             cache,
             changed: Notify::new(),
             is_needed: watch::Sender::new(false),
+            is_shut_down: AtomicBool::new(false),
             inventory: watch::Sender::new(None),
             failure: Mutex::default(),
             settings: tokio::sync::Mutex::default(),
             mounts: Mutex::new(MountTable::load(&node)),
+            stuck_pods: Mutex::default(),
             mounting: KeyedLocks::default(),
             allocating: tokio::sync::Mutex::default(),
             storage: Mutex::default(),
@@ -197,11 +203,8 @@ impl Manager {
     }
 
     fn desired_settings(&self) -> Settings {
-        let placements: BTreeMap<String, BTreeSet<String>> = self
-            .placed_volumes()
-            .into_iter()
-            .map(|(name, (_, record))| (name, record.nodes.into_keys().collect()))
-            .collect();
+        let placements: BTreeMap<String, BTreeSet<String>> =
+            self.placed_volumes().into_iter().map(|(name, (_, record))| (name, admitted_nodes(&record))).collect();
 
         let inventory = self.inventory.borrow().clone();
         let reports = inventory.iter().flat_map(|inventory| inventory.copies.values().flatten());
@@ -211,6 +214,7 @@ impl Manager {
         let peer = |name: &String| Peer {
             address: cache.node(name).and_then(|node| internal_ips(node).next()),
             revoked_until: cache.node_revoked_until(name),
+            is_uncertain: cache.losses().revocations,
         };
         let names = placements.values().flatten().chain(members.map(|member| &member.node));
         let peers = names.map(|name| (name.clone(), peer(name))).collect();
@@ -229,6 +233,17 @@ impl Manager {
 
         volumes.filter(|(_, (_, record))| record.nodes.contains_key(&self.config.name)).collect()
     }
+}
+
+/// The members, and the node that is to become one. The record also lists nodes that merely claim to have a copy.
+fn admitted_nodes(record: &Record) -> BTreeSet<String> {
+    let members = record.group.iter().flat_map(|group| &group.members).map(|member| &member.node);
+    let newcomer = record.task.as_ref().and_then(|task| match &task.operation {
+        Operation::Add { node, .. } => Some(node),
+        _ => None,
+    });
+
+    members.chain(newcomer).cloned().collect()
 }
 
 /// Grows until the host reboots, also from one agent to the next.

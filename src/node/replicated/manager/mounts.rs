@@ -3,11 +3,11 @@
 use super::client::CallError;
 use super::{Manager, blocking, unique_number};
 use crate::config::NodeConfig;
-use crate::process::keeper_command;
+use crate::process::{Action, keeper_command};
 use crate::protocol::{AttachmentId, Inventory, Mount, MountState};
 use k8s_openapi::api::core::v1::PersistentVolume;
 use raftsman_api::replicated::{Record, group_name};
-use raftsman_node_block_device::{self as block_device, Volume};
+use raftsman_node_block_device::Volume;
 use raftsman_node_host::pod_volume_dir;
 use raftsman_runtime::VolumeLease;
 use raftsman_util::atomic_file::{self, Durability, PRIVATE_MODE};
@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use std::{fs, io};
 use tokio::time::timeout;
@@ -148,13 +149,10 @@ impl Manager {
         self.wait_until_served(mount).await?;
 
         let may_format = record.is_unformatted && self.entry(name).is_some_and(|entry| entry.pods.is_empty());
-        let volume = mount.volume(&self.config, name);
+        self.act(name, mount, Action::Mount { may_format }).await?;
+
         let marker = self.marker(pod);
-        blocking(move || {
-            mount_file_system(&volume, may_format).map_err(io::Error::other)?;
-            fs::create_dir_all(marker)
-        })
-        .await?;
+        blocking(move || fs::create_dir_all(marker)).await?;
 
         self.update_table(|table| table.get_mut(name).map(|entry| entry.pods.insert(pod.to_owned())))?;
         Ok(mount)
@@ -226,27 +224,47 @@ impl Manager {
         let Some(entry) = self.entry(name).filter(|entry| entry.pods.is_empty()) else { return Ok(()) };
         let volume = entry.mount.volume(&self.config, name);
 
-        blocking(move || {
-            // Without the ext4 mount there is nothing to flush, and perhaps nobody to answer.
-            let is_mounted = !entry.has_ended && raftsman_sys::is_mount_point(&volume.mount_point());
-            if is_mounted && let Err(error) = volume.unmount() {
-                tracing::warn!(%error, "failed to unmount a replicated volume cleanly");
-            }
-            volume.remove().map_err(io::Error::other)
-        })
-        .await?;
+        if !entry.has_ended && volume.exists() {
+            self.act(name, entry.mount, Action::Unmount).await?;
+        }
+        blocking(move || volume.remove().map_err(io::Error::other)).await?;
 
         self.update_table(|table| table.remove(name))?;
         self.wake();
         Ok(())
     }
 
-    /// Fails the I/O of the mounts that the process has given up, so that their pods' processes can exit.
+    pub(super) async fn act(&self, name: &str, mount: Mount, action: Action) -> io::Result<()> {
+        action.run(&mount.volume(&self.config, name), &self.config.cgroup).await
+    }
+
+    /// Call it when the pod's processes could not be killed. They may be waiting for a quorum that never returns.
+    pub fn give_up_on(&self, pod: &str) {
+        if self.mounts.lock().pods().contains_key(pod) {
+            self.stuck_pods.lock().insert(pod.to_owned());
+            self.wake();
+        }
+    }
+
+    /// Whether the volume has no quorum here, and only pods that cannot be killed use it.
+    fn is_stuck(&self, name: &str, inventory: &Inventory) -> bool {
+        let has_quorum = inventory.copies.get(name).and_then(Option::as_ref).is_none_or(|copy| copy.is_current);
+        let pods = self.users(name);
+
+        !has_quorum && !pods.is_empty() && pods.is_subset(&self.stuck_pods.lock())
+    }
+
+    /// Fails the I/O of the mounts that have ended or are stuck, so that their pods' processes can exit.
     pub(super) async fn abort_ended_mounts(&self, inventory: &Inventory) {
         let served = self.mounts.lock().served();
 
         for (name, mount) in served {
-            let Some(MountState::Ended(reason)) = inventory.mounts.get(&mount.id) else { continue };
+            let reason = match inventory.mounts.get(&mount.id) {
+                Some(MountState::Ended(reason)) => reason.as_str(),
+                _ if self.is_stuck(&name, inventory) => "its pods are deleted, and it has no quorum",
+                _ => continue,
+            };
+
             let volume = mount.volume(&self.config, &name);
             let aborted = blocking(move || volume.remove().map_err(io::Error::other)).await;
 
@@ -267,11 +285,37 @@ impl Manager {
     /// A pod counts as stopped only if its marker is known to be gone.
     pub(super) fn forget_stopped_pods(&self) {
         for pod in self.pods().into_iter().filter(|pod| matches!(self.marker(pod).try_exists(), Ok(false))) {
+            self.stuck_pods.lock().remove(&pod);
+
             let saved = self
                 .update_table(|table| table.values_mut().for_each(|entry| entry.pods.retain(|other| *other != pod)));
             if let Err(error) = saved.and(VolumeLease::remove(&self.config.lease_dir, &pod)) {
                 tracing::warn!(pod, %error, "failed to remove a pod's volume lease");
             }
+        }
+    }
+
+    /// The volumes that are mounted here.
+    pub fn mounted_volumes(&self) -> Vec<String> {
+        self.mounts.lock().served().into_keys().collect()
+    }
+
+    /// For the shutdown of the host, after the flush: its last unmounts come when the network is down, and would wait for a
+    /// quorum. The process goes first, or it would end the leases, and so fail pods that are to run again after the boot.
+    pub async fn shut_down(&self) {
+        self.is_shut_down.store(true, Ordering::SeqCst);
+        self.is_needed.send_replace(false);
+
+        let served = self.mounts.lock().served();
+        let volumes: Vec<Volume> = served.iter().map(|(name, mount)| mount.volume(&self.config, name)).collect();
+        let client = self.client.clone();
+
+        let removed = blocking(move || {
+            client.stop()?;
+            volumes.iter().try_for_each(Volume::remove).map_err(io::Error::other)
+        });
+        if let Err(error) = removed.await {
+            tracing::warn!(%error, "failed to remove the mounts of replicated volumes");
         }
     }
 
@@ -309,16 +353,4 @@ impl Manager {
     fn marker(&self, pod: &str) -> PathBuf {
         pod_volume_dir(&self.pods_dir.join(pod), MARKER)
     }
-}
-
-/// The record may be older than the file system, so a volume that holds data is mounted all the same. Blocks.
-pub(super) fn mount_file_system(volume: &Volume, may_format: bool) -> Result<(), block_device::Error> {
-    if may_format && !raftsman_sys::is_mount_point(&volume.mount_point()) {
-        match volume.format() {
-            Ok(()) | Err(block_device::Error::NotBlank(_)) => {}
-            Err(error) => return Err(error),
-        }
-    }
-
-    volume.mount()
 }

@@ -8,6 +8,7 @@ use k8s_openapi::api::core::v1::PersistentVolume;
 use raftsman_api::replicated::{CopyReport, CopyState, Outcome, Record, storage_bytes};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// Free space, other nodes' addresses and revocations change without waking the manager.
@@ -52,7 +53,10 @@ impl Manager {
         let mounts = self.mounts.lock().entries().clone();
 
         let is_needed = !(placed.is_empty() && copies.is_empty() && mounts.is_empty());
-        self.is_needed.send_if_modified(|known| std::mem::replace(known, is_needed) != is_needed);
+        self.is_needed.send_if_modified(|known| {
+            let is_needed = is_needed && !self.is_shut_down.load(Ordering::SeqCst);
+            std::mem::replace(known, is_needed) != is_needed
+        });
 
         let mut wanted: BTreeMap<String, Vec<Job>> = BTreeMap::new();
         for (name, entry) in mounts.iter().filter(|(_, entry)| entry.pods.is_empty()) {

@@ -1,10 +1,14 @@
-//! The volume process and the keepers: re-executions of this binary.
+//! The volume process, the keepers and the agent's children: re-executions of this binary.
 
+mod actions;
 mod copies;
 mod mounts;
 mod operations;
 mod peers;
 mod snapshots;
+
+pub(crate) use actions::Action;
+pub use actions::{ACTION_COMMAND, action_main};
 
 use crate::config::NodeConfig;
 use crate::protocol::{self, Inventory, Request, Settings};

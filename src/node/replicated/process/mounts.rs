@@ -274,3 +274,14 @@ impl BlockStore for Store {
         self.0.discard(offset, length).await.map_err(store_error)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The group refuses to resume an attachment with another grace, so the upgrade would kill every pod on a volume.
+    #[test]
+    fn the_grace_is_that_of_earlier_releases() {
+        assert_eq!(revocation_grace(), Duration::from_millis(8100));
+    }
+}

@@ -66,8 +66,14 @@ impl Peers {
 
     pub fn configure(&self, peers: BTreeMap<String, Peer>, placements: BTreeMap<String, BTreeSet<String>>) {
         let mut rules = self.rules.write();
-        rules.peers = peers;
         rules.placements = placements;
+
+        // No peer is forgotten, because a new agent names the members of orphans only in its second call.
+        for (name, peer) in peers {
+            if !peer.is_uncertain || !rules.peers.contains_key(&name) {
+                rules.peers.insert(name, peer);
+            }
+        }
     }
 
     pub fn set_members(&self, volume: &str, nodes: BTreeSet<String>) {
@@ -162,7 +168,7 @@ mod tests {
     #[test]
     fn a_node_reaches_only_its_own_volumes_with_a_valid_certificate() {
         let nodes = |volume: &str, node: &str| BTreeMap::from([(volume.to_owned(), [node.to_owned()].into())]);
-        let peer = |name: &str| (name.to_owned(), Peer { address: None, revoked_until: Some(10) });
+        let peer = |name: &str| (name.to_owned(), Peer { revoked_until: Some(10), ..Peer::default() });
         let rules =
             Rules { peers: [peer("n1"), peer("n2")].into(), placements: nodes("a", "n1"), members: nodes("b", "n2") };
 

@@ -218,6 +218,7 @@ impl Wiring {
             is_host_shutting_down: self.deps.is_shutting_down,
             pods: Arc::clone(&self.deps.pods),
             drivers: Arc::clone(&self.volumes.drivers),
+            replicated: self.volumes.replicated.clone(),
             cache: Arc::clone(&self.cache),
             outbox: Arc::clone(&client.outbox),
             shutting_down: self.shutting_down.clone(),
