@@ -25,6 +25,10 @@ pub enum HostRejection {
 }
 
 impl ObjectCache {
+    pub fn losses(&self) -> Losses {
+        self.losses
+    }
+
     /// Returns the changes for the network, and for the pods that waited for an object which turns out not to exist.
     pub fn set_losses(&mut self, losses: Losses) -> Vec<Change> {
         let before = std::mem::replace(&mut self.losses, losses);
