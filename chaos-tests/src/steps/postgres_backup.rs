@@ -35,7 +35,7 @@ spec:
       annotations: {pre.hook.backup.velero.io/command: '["sh", "-c", "touch /tmp/in-backup; sleep 5"]'}
     spec:
       nodeSelector: {kubernetes.io/hostname: n2}
-      securityContext: {runAsUser: 999, runAsGroup: 999}
+      securityContext: {runAsUser: 999, runAsGroup: 999, fsGroup: 999, fsGroupChangePolicy: OnRootMismatch}
       containers:
       - name: postgres
         image: raftsman.local/postgres:1

@@ -10,6 +10,7 @@
 use crate::volumes::{Root, Storage, VolumeError};
 use crate::{Context, blocking};
 use jiff::Timestamp;
+use raftsman_api::problems::{ObjectRef, Problem, Scope};
 use raftsman_master_base::ClusterIdentity;
 use raftsman_state::View;
 use serde::{Deserialize, Serialize};
@@ -70,21 +71,25 @@ impl Holder {
         Ok(Duration::from_millis(expires.saturating_sub(milliseconds(now))))
     }
 
-    pub(crate) async fn renew(&self, root: &Root, now: Timestamp, validity: Duration) -> Result<(), VolumeError> {
-        if !self.time_until_writable(root, now).await?.is_zero() {
-            return Ok(());
+    /// Returns zero, or the time for which another's lease is still valid.
+    pub(crate) async fn renew(&self, root: &Root, now: Timestamp, validity: Duration) -> Result<Duration, VolumeError> {
+        let wait = self.time_until_writable(root, now).await?;
+        if !wait.is_zero() {
+            return Ok(wait);
         }
 
         let renewed = milliseconds(now);
         let lease = Lease { renewed, expires: renewed + validity.as_millis() as u64 };
         let name = format!("{}/{}", self.cluster, self.epoch);
-        open(root).await?.write(&name, serde_json::json!(lease).to_string().into()).await
+        open(root).await?.write(&name, serde_json::json!(lease).to_string().into()).await?;
+        Ok(Duration::ZERO)
     }
 }
 
 /// Renews the lease below one root while this master leads.
 pub(crate) async fn keep(context: Context, root: Root, backup_interval: Duration) {
     let interval = MAX_RENEWAL_INTERVAL.min(backup_interval / RENEWALS_PER_BACKUP);
+    let task = if matches!(root, Root::Dir(_)) { "directory-lease" } else { "bucket-lease" };
     ClusterIdentity::wait_until_known(&*context.store).await;
 
     let mut leadership = context.store.leadership();
@@ -93,13 +98,28 @@ pub(crate) async fn keep(context: Context, root: Root, backup_interval: Duration
         let holder = context.linearizable_view().await.map(|view| Holder::of(&view));
 
         // The lease outlasts one failed renewal. The backups to the same place report the cause.
-        if let Some(holder) = holder
-            && let Err(error) = holder.renew(&root, context.clock.time(), interval * 5 / 2).await
-        {
-            tracing::debug!(%error, "failed to renew the lease on the backups");
+        let mut wait = Duration::ZERO;
+        if let Some(holder) = holder {
+            match holder.renew(&root, context.clock.time(), interval * 5 / 2).await {
+                Ok(remaining) => wait = remaining,
+                Err(error) => tracing::debug!(%error, "failed to renew the lease on the backups"),
+            }
         }
-        tokio::time::sleep(interval).await;
+
+        context.tasks.set_problems(task, if wait.is_zero() { Vec::new() } else { vec![paused(&root)] });
+        tokio::time::sleep(if wait.is_zero() { interval } else { wait.min(interval) }).await;
     }
+}
+
+fn paused(root: &Root) -> Problem {
+    let location = root.location("");
+    let what = format!("backups to {location} pause for a few minutes");
+
+    Problem::new("BackupsPaused", Scope::Cluster, ObjectRef::cluster(), what)
+        .part(&location)
+        .cause("the cluster from before the restore or recovery may still run")
+        .next("raftsman backup FILE --no-volumes")
+        .notice()
 }
 
 async fn open(root: &Root) -> Result<Storage, VolumeError> {

@@ -96,7 +96,7 @@ fn is_retained(volume: &PersistentVolume) -> bool {
     was_used && spec.persistent_volume_reclaim_policy.as_deref() == Some("Retain")
 }
 
-/// A claim's choice is gone with the claim, so its volume is covered only if it was before.
+/// A claim's choice is gone with the claim, so its volume is covered only if it was before. It can still opt out.
 fn cover_released(view: &View, catalog: &Catalog, volume: &PersistentVolume) -> Result<ClaimedVolume, Uncovered> {
     let mut described = ClaimedVolume { is_released: true, ..describe(volume) };
     let last_copy = catalog.copies_of(&described.uid).last();
@@ -113,8 +113,12 @@ fn cover_released(view: &View, catalog: &Catalog, volume: &PersistentVolume) -> 
     let had_opted_out = last_run.is_some_and(|run| {
         run.uncovered.contains(&uncovered(Exclusion::OptedOut)) && last_copy.is_none_or(|copy| copy.run < run.id)
     });
+    let opts_out = match annotation(&volume.metadata, BACKUP_ANNOTATION) {
+        Some(value) => value == "false",
+        None => had_opted_out || choice(view, &volume.metadata, namespace) == Some(false),
+    };
 
-    if had_opted_out {
+    if opts_out {
         Err(uncovered(Exclusion::OptedOut))
     } else if !is_supported(volume) {
         Err(uncovered(Exclusion::OtherClass))
@@ -142,17 +146,21 @@ fn bound_volume(view: &View, claim: &PersistentVolumeClaim) -> Option<Arc<Persis
     is_bound_to(&volume, claim.metadata.uid.as_deref()?).then_some(volume)
 }
 
+/// Whether an object, or else this namespace, asks to be backed up. `None` if neither says.
+fn choice(view: &View, metadata: &ObjectMeta, namespace: &str) -> Option<bool> {
+    let namespace = objects::get::<Namespace>(view, &Key::new(&NAMESPACES, "", namespace));
+    let inherited = namespace.as_ref().and_then(|(_, namespace)| annotation(&namespace.metadata, BACKUP_ANNOTATION));
+
+    annotation(metadata, BACKUP_ANNOTATION).or(inherited).map(|value| value != "false")
+}
+
 fn exclusion(
     view: &View,
     catalog: &Catalog,
     claim: &PersistentVolumeClaim,
     volume: &PersistentVolume,
 ) -> Option<Exclusion> {
-    let namespace = Key::new(&NAMESPACES, "", claim.metadata.namespace.as_deref().unwrap_or_default());
-    let namespace = objects::get::<Namespace>(view, &namespace).map(|(_, namespace)| namespace);
-    let inherited = namespace.as_ref().and_then(|namespace| annotation(&namespace.metadata, BACKUP_ANNOTATION));
-
-    if annotation(&claim.metadata, BACKUP_ANNOTATION).or(inherited) == Some("false") {
+    if choice(view, &claim.metadata, claim.metadata.namespace.as_deref().unwrap_or_default()) == Some(false) {
         Some(Exclusion::OptedOut)
     } else if !is_supported(volume) {
         Some(Exclusion::OtherClass)

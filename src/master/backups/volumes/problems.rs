@@ -6,7 +6,7 @@ use crate::plan::elapsed;
 use crate::status::max_age;
 use jiff::Timestamp;
 use raftsman_api::problems::{ObjectRef, Problem, Scope};
-use raftsman_backup::volumes::{ClaimedVolume, Exclusion, Quality, RestorePhase, Run};
+use raftsman_backup::volumes::{BACKUP_ANNOTATION, ClaimedVolume, Exclusion, Quality, RestorePhase, Run};
 use raftsman_config::BackupConfig;
 use raftsman_reconciler::objects::CLAIMS;
 use raftsman_state::View;
@@ -79,7 +79,13 @@ fn defects(view: &View, catalog: &Catalog, run: &Run) -> Vec<Problem> {
             let what = format!("its copy in backup {} is {}", run.id, copy.quality.as_str());
             let scope = if copy.concerns_workload { Scope::Workload } else { Scope::Cluster };
             let problem = Problem::new(reason, scope, claim(&copy.volume), what);
-            problems.push(problem.cause(&copy.reason).next("raftsman backup --volumes"));
+            // Its node is often the reason why its claim has moved, and may never return.
+            let next = if copy.volume.is_released {
+                format!("kubectl annotate pv {} {BACKUP_ANNOTATION}=false", copy.volume.name)
+            } else {
+                "raftsman backup --volumes".to_owned()
+            };
+            problems.push(problem.cause(&copy.reason).next(next));
         }
     }
 

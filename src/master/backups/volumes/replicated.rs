@@ -58,7 +58,8 @@ pub(super) fn plan_restore(volume: &PersistentVolume, nodes: &Nodes, epoch: u64,
     if has_copy || record.is_new {
         return match record.attachment.filter(|order| order.pods.contains(RESTORE_USER)) {
             Some(order) => RestoreStep::WriteOn(order.node),
-            None => RestoreStep::Wait(format!("the volume's copies. {}", record.health.message).trim().to_owned()),
+            None if record.health.message.is_empty() => RestoreStep::Wait("the volume's copies".to_owned()),
+            None => RestoreStep::Wait(format!("the volume's copies: {}", record.health.message)),
         };
     }
 

@@ -265,6 +265,12 @@ fn a_released_volume_stays_covered_if_it_was_and_is_named_otherwise() {
     assert_eq!(names(&plan.groups), ["covered"]);
     assert!(plan.groups[0][0].is_released);
     assert_eq!(plan.uncovered, [uncovered("new", Exclusion::Released), uncovered("opted-out", Exclusion::OptedOut)]);
+
+    let mut retired = volume("shop", "covered");
+    retired["spec"]["persistentVolumeReclaimPolicy"] = "Retain".into();
+    retired["metadata"]["annotations"][BACKUP_ANNOTATION] = "false".into();
+    cluster.put("persistentvolumes", &retired);
+    assert_eq!(coverage::plan(&cluster.0.view(), &catalog).uncovered[0], uncovered("covered", Exclusion::OptedOut));
 }
 
 #[test]

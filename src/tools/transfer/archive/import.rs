@@ -13,17 +13,28 @@ use raftsman_runtime::tar_reader::{Entry as TarEntry, TarReader, invalid};
 use raftsman_sys::remove_tree;
 use rustix::fs::{CWD, FlockOperation, RenameFlags};
 use rustix::io::Errno;
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Read, Write as _};
+use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::path::{Component, Path, PathBuf};
 use tar::EntryType;
 
 const STAGING: &str = ".raftsman-import";
 /// In the staging directory: the archive's tree.
 const FILES: &str = "files";
-/// Beside it, once the tree is whole and durable: its directories, with their final attributes.
-const DIRECTORIES: &str = "directories";
+/// Beside it, once the tree is whole and durable: its [`Staged`].
+const RECORD: &str = "record";
+
+/// What it takes to finish an import whose archive has been read.
+#[derive(Serialize, Deserialize)]
+struct Staged {
+    /// The archive's top-level names.
+    names: BTreeSet<Vec<u8>>,
+    /// With their final attributes. Children come before their parents.
+    directories: Vec<Entry>,
+}
 
 /// The outcome of a complete import.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -45,7 +56,7 @@ pub fn import(root: &Path, input: &mut dyn Read) -> io::Result<Imported> {
 
     let staging = root.join(STAGING);
     if let Err(error) = ensure_empty(&volume) {
-        let Some(directories) = read_directories(&staging) else { return Err(error) };
+        let Some(directories) = interrupted(&volume, &staging) else { return Err(error) };
         publish(root, volume, &directories)?;
 
         let message = "an earlier import was interrupted after it had read its archive, and is complete now; this archive \
@@ -82,23 +93,32 @@ fn stage(volume: &File, staging: &Path, input: &mut dyn Read) -> io::Result<(Vec
     let directories: Vec<Entry> =
         directories.map(|(path, attributes)| Entry { path, kind: Kind::Directory, attributes }).collect();
 
-    let mut record = File::create_new(staging.join(DIRECTORIES))?;
-    record.write_all(&postcard::to_stdvec(&directories).map_err(io::Error::other)?)?;
+    let names = fs::read_dir(staging.join(FILES))?.map(|entry| Ok(entry?.file_name().into_vec()));
+    let staged = Staged { names: names.collect::<io::Result<_>>()?, directories };
+
+    let mut record = File::create_new(staging.join(RECORD))?;
+    record.write_all(&postcard::to_stdvec(&staged).map_err(io::Error::other)?)?;
     record.sync_all()?;
     File::open(staging)?.sync_all()?;
 
-    Ok((directories, unpacker.outcome))
+    Ok((staged.directories, unpacker.outcome))
 }
 
-/// Returns `None` unless an import has staged a whole archive. A pod may have put links in place of these names.
-fn read_directories(staging: &Path) -> Option<Vec<Entry>> {
+/// The directories of an import that was killed among its moves. `None` if the volume holds anything that it has not moved
+/// there: a pod has then started on it, and may also have put links in place of these names.
+fn interrupted(volume: &File, staging: &Path) -> Option<Vec<Entry>> {
     let kind = |path: &Path| fs::symlink_metadata(path).ok().map(|metadata| metadata.file_type());
-    let record = staging.join(DIRECTORIES);
+    let record = staging.join(RECORD);
     if !(kind(staging)?.is_dir() && kind(&staging.join(FILES))?.is_dir() && kind(&record)?.is_file()) {
         return None;
     }
 
-    postcard::from_bytes(&fs::read(record).ok()?).ok()
+    let Staged { names, directories } = postcard::from_bytes(&fs::read(record).ok()?).ok()?;
+    let mut present = root_names(volume).ok()?.into_iter().filter(|name| name != STAGING);
+    let is_own =
+        present.all(|name| names.contains(name.as_bytes()) && kind(&staging.join(FILES).join(&name)).is_none());
+
+    is_own.then_some(directories)
 }
 
 /// Can be repeated after an interruption.
@@ -251,6 +271,13 @@ mod tests {
         let staging = target.path().join(STAGING);
         stage(&File::open(target.path()).unwrap(), &staging, &mut &archive[..]).unwrap();
         fs::rename(staging.join(FILES).join("a"), target.path().join("a")).unwrap();
+
+        for name in ["b", "of-a-pod"] {
+            fs::write(target.path().join(name), "").unwrap();
+            let error = import(target.path(), &mut io::empty()).unwrap_err();
+            assert!(error.to_string().starts_with("the volume is not empty"), "{error}");
+            fs::remove_file(target.path().join(name)).unwrap();
+        }
 
         let error = import(target.path(), &mut io::empty()).unwrap_err();
 
