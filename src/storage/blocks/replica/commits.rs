@@ -22,25 +22,33 @@ struct Announcements {
     committed: Option<LogId>,
     /// The log's cost of the writes that were sent since `committed` was announced.
     withheld_bytes: u64,
-    /// The last entries that were sent were all writes.
-    follows_write: bool,
+    has_sent_write: bool,
+    /// The last entry sent that is no write. Somebody may wait for the follower to apply it.
+    awaited: Option<LogId>,
 }
 
 impl Announcements {
-    fn revise(&mut self, append: &mut Append, batch_bytes: u64) {
-        if !append.entries.is_empty() {
-            let bytes: Option<u64> = append.entries.iter().map(write_cost).sum();
-            self.follows_write = bytes.is_some();
-            self.withheld_bytes += bytes.unwrap_or(0);
+    fn may_withhold(&self) -> bool {
+        self.has_sent_write && self.committed.is_some() && self.committed >= self.awaited
+    }
 
-            if self.follows_write && self.withheld_bytes <= batch_bytes && self.committed.is_some() {
-                append.leader_commit = self.committed;
-                return;
+    fn revise(&mut self, append: &mut Append, batch_bytes: u64) {
+        for entry in &append.entries {
+            match write_cost(entry) {
+                Some(bytes) => {
+                    self.has_sent_write = true;
+                    self.withheld_bytes += bytes;
+                }
+                None => self.awaited = Some(entry.log_id),
             }
         }
 
-        self.committed = append.leader_commit;
-        self.withheld_bytes = 0;
+        if !append.entries.is_empty() && self.may_withhold() && self.withheld_bytes <= batch_bytes {
+            append.leader_commit = self.committed;
+        } else {
+            self.committed = append.leader_commit;
+            self.withheld_bytes = 0;
+        }
     }
 }
 
@@ -64,7 +72,7 @@ pub(super) fn batch(
         let mut append = appends.next().await?;
 
         let deadline = Instant::now() + delay;
-        while told.follows_write
+        while told.may_withhold()
             && append.entries.is_empty()
             && let Ok(Some(next)) = rt::timeout_at(deadline, appends.next()).await
         {
