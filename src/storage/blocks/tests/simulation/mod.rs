@@ -45,9 +45,10 @@ struct Records {
     leaving: Option<usize>,
     /// Copies that were replaced, for orders that come too late.
     removed: Vec<CopyId>,
-    /// The last attachment that was ordered, and its node.
+    /// The last attachment that was ordered, and its node and copy.
     epoch: u64,
     holder: usize,
+    holder_copy: CopyId,
     /// The last attachment whose revocation was ordered.
     revoked: u64,
     /// The holder is asked to detach.
@@ -110,6 +111,7 @@ async fn simulate(seed: u64) -> Counts {
         removed: Vec::new(),
         epoch: 0,
         holder: 0,
+        holder_copy: copies[0],
         revoked: 0,
         detach: false,
         down_until: [Duration::ZERO; NODES],

@@ -55,6 +55,7 @@ impl Run {
                 let mut records = self.records.lock();
                 records.epoch += 1;
                 records.holder = at;
+                records.holder_copy = records.copies[&at];
                 records.detach = false;
                 claim(records.copies[&at], records.epoch)
             };
@@ -77,9 +78,10 @@ impl Run {
         }
     }
 
+    /// A pod ends with its copy, even if the same node gets the replacement.
     fn holder_stays(&self) -> bool {
         let records = self.records.lock();
-        records.voters.contains(&records.holder) && records.leaving != Some(records.holder)
+        records.copies.get(&records.holder) == Some(&records.holder_copy) && records.leaving != Some(records.holder)
     }
 
     /// Waits until the pod writes again.
