@@ -147,11 +147,12 @@ impl Run {
         let status = || self.world.on(observer, |replica| async move { replica.status().await });
         let watch = async {
             while !status().await.is_ok_and(has_begun) {
-                self.world.sleep(1..5).await;
+                self.world.sleep(1..3).await;
             }
         };
 
-        sim::timeout(millis(300), watch).await;
+        // An offer that was lost in the partition must time out first.
+        sim::timeout(millis(1500), watch).await;
     }
 
     /// A block rots on the leader just before it is sent.
