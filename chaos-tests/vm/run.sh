@@ -10,7 +10,7 @@
 . "$(dirname "${BASH_SOURCE[0]}")/lib/all.sh"
 
 all_steps=(install deploy pods app_armor service network firewall reboot power-cut clock removal rpm archive docker-firewall selinux nfs sample container
-  previous-release upgrade quorum)
+  previous-release upgrade quorum volume volume-upgrade volume-reboot volume-memory)
 
 # package_binary NAME BINARY: writes NAME.deb, NAME.rpm, NAME.tar.gz and NAME-install.sh.
 package_binary() {

@@ -16,3 +16,5 @@
 . "$suite/lib/load.sh"
 # shellcheck source=chaos-tests/vm/lib/installation.sh
 . "$suite/lib/installation.sh"
+# shellcheck source=chaos-tests/vm/lib/volumes.sh
+. "$suite/lib/volumes.sh"

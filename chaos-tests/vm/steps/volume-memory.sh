@@ -1,0 +1,28 @@
+#!/usr/bin/env bash
+# A pod writes to a replicated volume at full speed while the whole VM is out of memory, for ten minutes.
+# shellcheck source=../lib/all.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../lib/all.sh"
+
+oom_kills() { guest "awk '\$1 == \"oom_kill\" { print \$2 }' /proc/vmstat"; }
+
+writer=$(writer_id)
+process=$(volume_process)
+first_line=$(acknowledged_count)
+kills=$(oom_kills)
+
+# The ballast cannot be reclaimed, so the process that takes the rest runs out of memory again soon after each kill.
+# shellcheck disable=SC2016 # The guest's shell expands it.
+guest 'mkdir -p /run/ballast; mount -t tmpfs -o size=100% ballast /run/ballast
+  fallocate -l $(($(awk "/^MemAvailable:/ { print \$2 }" /proc/meminfo) - 300000))KiB /run/ballast/file
+  systemd-run --quiet --unit hog -p Restart=always -p StartLimitIntervalSec=0 -p OOMScoreAdjust=1000 tail /dev/zero'
+sleep 600
+wait_for "SSH without free memory" guest true
+wait_for_rows
+guest 'systemctl stop hog; umount /run/ballast'
+
+kills=$(($(oom_kills) - kills))
+[ $kills -ge 10 ] || fail "memory ran out only $kills times"
+expect_no_lost_row
+expect_equal "the volume process" "$(volume_process)" "$process"
+expect_equal "the writer's container" "$(writer_id)" "$writer"
+figure "ten minutes without free memory: $kills OOM kills; longest pause of synced writes: $(longest_pause "$first_line") s"

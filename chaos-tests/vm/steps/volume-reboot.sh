@@ -1,0 +1,12 @@
+#!/usr/bin/env bash
+# The VM reboots while its pod writes to a replicated volume.
+# shellcheck source=../lib/all.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../lib/all.sh"
+
+wait_for_rows
+shut_down_and_restart
+wait_for_ssh
+
+expect_no_lost_row
+expect_clean_shutdown
+figure "reboot with a replicated volume: $(acknowledged_count) rows acknowledged, none lost"
