@@ -15,14 +15,15 @@ use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
-/// The prefix of the taints that follow from a node's state.
+/// The prefix of Kubernetes' taints that follow from a node's state.
 const STATE_TAINT_PREFIX: &str = "node.kubernetes.io/";
+pub(crate) const HUGE_PAGES_TAINT: &str = "raftsman.io/huge-pages-unlimited";
 /// Conditions that are bad when true, and their taints.
 pub(crate) const PRESSURES: &[(&str, &str)] = &[
     ("MemoryPressure", "node.kubernetes.io/memory-pressure"),
     ("DiskPressure", "node.kubernetes.io/disk-pressure"),
     ("PIDPressure", "node.kubernetes.io/pid-pressure"),
-    ("HugePagesUnlimited", "raftsman.io/huge-pages-unlimited"),
+    ("HugePagesUnlimited", HUGE_PAGES_TAINT),
     ("NetworkUnavailable", "node.kubernetes.io/network-unavailable"),
 ];
 
@@ -130,7 +131,9 @@ impl NodeSummary {
             is_settled: is_ready
                 && spec.unschedulable != Some(true)
                 && !conditions.iter().any(PartialCondition::is_abnormal)
-                && !taints.iter().any(|taint| taint.key.starts_with(STATE_TAINT_PREFIX)),
+                && !taints
+                    .iter()
+                    .any(|taint| taint.key.starts_with(STATE_TAINT_PREFIX) || taint.key == HUGE_PAGES_TAINT),
             has_no_execute_taint: taints.iter().any(|taint| taint.effect == "NoExecute"),
             lacks_pod_cidr: spec.pod_cidr.as_deref().is_none_or(str::is_empty),
             pod_cidrs: cidrs.filter_map(|cidr| cidr.parse().ok()).collect(),

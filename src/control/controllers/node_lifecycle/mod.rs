@@ -196,7 +196,7 @@ impl Controller for NodeLifecycle {
         }
 
         let alive = conditions::ready_status(&node) == Some("True");
-        if let Some(desired) = taints::desired(&node, Eviction::Continue, now) {
+        if let Some(desired) = taints::desired(view, &node, Eviction::Continue, now) {
             plan.push(Action::patch(object, json!({ "spec": { "taints": desired } })));
         }
 

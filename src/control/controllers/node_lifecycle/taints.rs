@@ -1,15 +1,20 @@
 //! Taints that follow from a node's conditions and from `spec.unschedulable`.
 
 use super::conditions;
-use crate::node_summary::PRESSURES;
+use crate::node_summary::{HUGE_PAGES_TAINT, PRESSURES};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, Taint};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use raftsman_reconciler::Now;
+use raftsman_state::View;
+use raftsman_state::level::cluster_level;
 
 const NOT_READY: &str = "node.kubernetes.io/not-ready";
 const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
+
+/// Release 0.2.0 never removes [`HUGE_PAGES_TAINT`], so after a rollback the node would stay unschedulable.
+const HUGE_PAGES_TAINT_LEVEL: u32 = 5;
 
 /// Whether this controller manages a taint.
 fn is_managed(taint: &Taint) -> bool {
@@ -51,7 +56,7 @@ pub(super) enum Eviction {
 }
 
 /// The taints that the node should have; `None` if they are current.
-pub(super) fn desired(node: &Node, eviction: Eviction, now: &Now) -> Option<Vec<Taint>> {
+pub(super) fn desired(view: &View, node: &Node, eviction: Eviction, now: &Now) -> Option<Vec<Taint>> {
     let evict = eviction == Eviction::Start || evicted_since(node).is_some();
     let current = node.spec.as_ref().and_then(|spec| spec.taints.clone()).unwrap_or_default();
     let state = match conditions::ready_status(node) {
@@ -63,6 +68,7 @@ pub(super) fn desired(node: &Node, eviction: Eviction, now: &Now) -> Option<Vec<
     let mut managed: Vec<(&str, &str)> = state.iter().map(|key| (*key, "NoSchedule")).collect();
     managed.extend(state.map(|key| (key, "NoExecute")));
     let active = PRESSURES.iter().filter(|(kind, _)| conditions::condition(node, kind) == Some("True"));
+    let active = active.filter(|(_, key)| *key != HUGE_PAGES_TAINT || cluster_level(view) >= HUGE_PAGES_TAINT_LEVEL);
     managed.extend(active.map(|(_, key)| (*key, "NoSchedule")));
     if node.spec.as_ref().and_then(|spec| spec.unschedulable) == Some(true) {
         managed.push((UNSCHEDULABLE, "NoSchedule"));

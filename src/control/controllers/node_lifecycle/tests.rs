@@ -3,7 +3,7 @@ use crate::HeartbeatTable;
 use raftsman_apimachinery::value::{At, set};
 use raftsman_reconciler::objects::{EVENTS, PODS};
 use raftsman_reconciler::testing::{Cluster, was_decoded};
-use raftsman_state::Key;
+use raftsman_state::{Key, level};
 use serde_json::Value;
 
 struct Fixture {
@@ -264,6 +264,32 @@ fn taints_follow_conditions_and_cordons() {
     });
     fixture.advance(1, &["n1", "n2"]);
     assert_eq!(fixture.taints("n1"), ["own:NoExecute"]);
+}
+
+#[test]
+fn huge_page_taint_begins_at_level_5_and_ends_with_its_condition() {
+    let mut fixture = Fixture::new(&["n1"]);
+    let tainted = vec!["own:NoExecute", "raftsman.io/huge-pages-unlimited:NoSchedule"];
+    let untainted = vec!["own:NoExecute"];
+
+    for (new_level, status, expected) in
+        [(Some(4), "True", &untainted), (Some(5), "True", &tainted), (None, "False", &untainted)]
+    {
+        if let Some(new_level) = new_level {
+            let state = &mut fixture.cluster.state;
+            state.apply(1, &level::report(&state.view(), 1, new_level, "").unwrap());
+            state.apply(1, &level::raise(&state.view(), &[1], 1).unwrap());
+        }
+
+        fixture.cluster.edit(&node("n1"), |node| {
+            let conditions =
+                json!([{"type": "Ready", "status": "True"}, {"type": "HugePagesUnlimited", "status": status}]);
+            set(node, "status.conditions", conditions);
+        });
+        fixture.advance(1, &["n1"]);
+
+        assert_eq!(fixture.taints("n1"), *expected, "{new_level:?}, {status}");
+    }
 }
 
 #[test]

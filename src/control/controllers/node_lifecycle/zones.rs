@@ -148,7 +148,7 @@ pub(super) fn evict(lifecycle: &NodeLifecycle, view: &View, now: &Now) -> Plan {
         };
 
         for member in &chosen {
-            if let Some(desired) = member.node().and_then(|node| taints::desired(&node, Eviction::Start, now)) {
+            if let Some(desired) = member.node().and_then(|node| taints::desired(view, &node, Eviction::Start, now)) {
                 plan.push(member.patch(desired));
             }
         }
