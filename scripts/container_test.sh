@@ -137,7 +137,8 @@ start_again() {
   podman exec $name wait-ready
 
   expect_text "the start" "$(podman logs $name 2>&1 | grep 'masters and' | tail -n 1)" "3 masters and 2 nodes"
-  raftsman status
+  # The nodes count as ready from before the stop, and the state is unknown until each has sent a heartbeat.
+  wait_for "a clear status" raftsman status
   kube get configmap without-m{1,2,3} >/dev/null
   wait_for "the NodePort" fetch 8001
 }
