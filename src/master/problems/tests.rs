@@ -5,6 +5,7 @@ use crate::snapshot::{Right, Snapshot};
 use crate::tracker::Tracker;
 use crate::{ProblemMonitor, Survey, Surveyor};
 use raftsman_api::problems::{FULL_DISK_ANNOTATION, NODE_UNCONFIRMED, ObjectRef, Problem, Scope, State};
+use raftsman_api::replicated::{RECORD_ANNOTATION, STORAGE_ANNOTATION};
 use raftsman_apimachinery::time::format_seconds;
 use raftsman_apimachinery::value::set;
 use raftsman_apiserver::ApiConfig;
@@ -272,6 +273,39 @@ fn a_claim_may_wait_for_its_pod_but_not_for_its_provisioner() {
 
     let names: Vec<String> = world.snapshot().all_problems().into_iter().map(|problem| problem.object.name).collect();
     assert_eq!(names, ["lost", "wanted"]);
+}
+
+#[test]
+fn a_replicated_volume_is_a_problem_while_it_lacks_a_copy_or_its_quorum() {
+    for (state, expected) in [
+        ("Healthy", None),
+        ("Degraded", Some("problem PersistentVolume pv: lacks a healthy copy: why")),
+        ("Unavailable", Some("problem PersistentVolume pv: has no quorum: why")),
+    ] {
+        let mut world = World::new();
+        let record = json!({ "health": { "state": state, "message": "why", "since": world.cluster.time.as_second() } });
+        world.put(json!({
+            "apiVersion": "v1", "kind": "PersistentVolume",
+            "metadata": { "name": "pv", "annotations": { RECORD_ANNOTATION: record.to_string() } },
+        }));
+
+        assert_eq!(world.after(9), NONE, "{state}");
+        assert_eq!(world.after(1), Vec::from_iter(expected), "{state}");
+    }
+}
+
+#[test]
+fn an_orphaned_copy_is_a_notice_of_its_node() {
+    let mut world = World::new();
+    for (name, orphans) in [("n1", json!({})), ("n2", json!({ "pvc-1": {} }))] {
+        let mut holder = node(name, "True");
+        holder["metadata"]["annotations"] = json!({ STORAGE_ANNOTATION: json!({ "orphans": orphans }).to_string() });
+        world.put(holder);
+    }
+
+    let expected = "notice Node n2: keeps an orphaned copy of a replicated volume: \
+                    no PersistentVolume places that data on this node";
+    assert_eq!(world.after(0), [expected]);
 }
 
 #[test]

@@ -8,6 +8,7 @@ use jiff::Timestamp;
 use raftsman_api::orphans::{Orphans, REPORT_ANNOTATION};
 use raftsman_api::problems::{EXPIRY_NOTICE_DAYS, FULL_DISK_ANNOTATION, ObjectRef, Problem, Scope};
 use raftsman_api::release::{OutsideWindow, is_too_old};
+use raftsman_api::replicated::{NodeStorage, STORAGE_ANNOTATION};
 use raftsman_apimachinery::time;
 use raftsman_apimachinery::value::At as _;
 use raftsman_config::CERTIFICATE_EXPIRY_ANNOTATION;
@@ -32,6 +33,7 @@ pub fn judge(object: &Object) -> Vec<Finding> {
         None => vec![not_ready(&node, &host)],
     };
     problems.extend(orphans(&node, &host));
+    problems.extend(orphaned_copies(&node, &host));
     problems.extend(old_release(&node, &host));
 
     let expiry = time::parse(annotation(&node, CERTIFICATE_EXPIRY_ANNOTATION));
@@ -97,6 +99,19 @@ fn orphans(node: &Value, host: &ObjectRef) -> Option<Problem> {
             .cause("they stay until `raftsman orphans` adopts or removes them")
             .next("raftsman orphans list")
     })
+}
+
+/// Names no volume: the names come from the node, in any number.
+fn orphaned_copies(node: &Value, host: &ObjectRef) -> Option<Problem> {
+    let storage: NodeStorage = serde_json::from_str(annotation(node, STORAGE_ANNOTATION)).ok()?;
+    let what = match storage.orphans.len() {
+        0 => return None,
+        1 => "keeps an orphaned copy of a replicated volume".to_owned(),
+        count => format!("keeps orphaned copies of {count} replicated volumes"),
+    };
+
+    let problem = Problem::new("NodeKeepsOrphanedCopies", Scope::Cluster, host.clone(), what).notice();
+    Some(problem.cause("no PersistentVolume places that data on this node").next("raftsman volume list -A"))
 }
 
 /// Such a node stays ready, because masters renew its lease, but it gets no updates.
