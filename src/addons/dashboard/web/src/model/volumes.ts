@@ -1,6 +1,6 @@
 /** Claims with their volumes, and what their backups are worth. */
 
-import { at, text, type Thing } from './object';
+import { at, list, text, type Thing } from './object';
 
 type Quality = 'Missing' | 'Partial' | 'Inconsistent' | 'Consistent';
 
@@ -33,14 +33,29 @@ export interface Backup {
   consistentAt?: string;
 }
 
+/** The health of a replicated volume. */
+export interface Replication {
+  tone: 'good' | 'wait' | 'bad' | 'off';
+  word: string;
+  why: string;
+}
+
+/** Data on a node that no PersistentVolume places there. */
+export interface OrphanRow {
+  name: string;
+  node: string;
+  kind: 'directory' | 'replicated copy';
+}
+
 export interface ClaimRow {
   namespace: string;
   name: string;
   phase: string;
   storageClass: string;
   size: string;
-  /** Empty unless the volume is a directory of one node. */
-  node: string;
+  /** Those that hold the volume's directory or its copies. */
+  nodes: string[];
+  replication?: Replication;
   backup: Backup;
 }
 
@@ -49,6 +64,13 @@ const QUALITIES: Record<Quality, Pick<Backup, 'tone' | 'word'>> = {
   Partial: { tone: 'bad', word: 'partial' },
   Inconsistent: { tone: 'bad', word: 'not consistent' },
   Consistent: { tone: 'good', word: 'consistent' },
+};
+
+const HEALTH: Record<string, Pick<Replication, 'tone' | 'word'>> = {
+  Provisioning: { tone: 'wait', word: 'provisioning' },
+  Healthy: { tone: 'good', word: 'healthy' },
+  Degraded: { tone: 'bad', word: 'degraded' },
+  Unavailable: { tone: 'bad', word: 'no quorum' },
 };
 
 const EXCLUSIONS: Record<string, string> = {
@@ -70,7 +92,6 @@ export function claimRows(claims: Thing[], volumes: Thing[] | undefined, listing
     // Anyone can write a claim's `volumeName`, so the volume must name the claim too.
     const named = byName.get(text(claim, 'spec', 'volumeName'));
     const volume = at(named, 'spec', 'claimRef', 'uid') === claim.metadata.uid ? named : undefined;
-    const isLocal = text(volume, 'spec', 'csi', 'driver') === 'local-path.raftsman.io';
 
     return {
       namespace: claim.metadata.namespace ?? '',
@@ -78,13 +99,56 @@ export function claimRows(claims: Thing[], volumes: Thing[] | undefined, listing
       phase: text(claim, 'status', 'phase'),
       storageClass: text(claim, 'spec', 'storageClassName'),
       size: text(claim, 'status', 'capacity', 'storage'),
-      node: isLocal ? text(volume, 'spec', 'csi', 'volumeAttributes', 'node') : '',
+      ...placementOf(volume),
       backup: backupOf(claim, volume),
     };
   });
 
-  const rank = ({ backup }: ClaimRow): number => Number(backup.tone !== 'bad');
+  const rank = ({ replication, backup }: ClaimRow): number => (replication?.tone === 'bad' ? 0 : backup.tone === 'bad' ? 1 : 2);
   return rows.sort((a, b) => rank(a) - rank(b) || a.namespace.localeCompare(b.namespace) || a.name.localeCompare(b.name));
+}
+
+function placementOf(volume: Thing | undefined): Pick<ClaimRow, 'nodes' | 'replication'> {
+  const driver = text(volume, 'spec', 'csi', 'driver');
+  if (driver === 'local-path.raftsman.io') return { nodes: [text(volume, 'spec', 'csi', 'volumeAttributes', 'node')].filter(Boolean) };
+  if (driver !== 'replicated.raftsman.io') return { nodes: [] };
+
+  const record = parsedAnnotation(volume, 'raftsman.io/replication');
+  const health = HEALTH[text(record, 'health', 'state')] ?? UNKNOWN;
+  const why = [text(record, 'health', 'message'), text(record, 'scrub', 'finding')].filter(Boolean).join('; ');
+  const isDamaged = health.tone === 'good' && text(record, 'scrub', 'finding') !== '';
+
+  return {
+    nodes: Object.keys(at(record, 'nodes') ?? {}),
+    replication: isDamaged ? { tone: 'bad', word: 'failed its scrub', why } : { ...health, why },
+  };
+}
+
+export function orphanRows(nodes: Thing[]): OrphanRow[] {
+  const rows = nodes.flatMap((object): OrphanRow[] => {
+    const node = object.metadata.name;
+    const directories = list(parsedAnnotation(object, 'raftsman.io/orphans'), 'directories');
+    const copies = Object.keys(at(parsedAnnotation(object, 'raftsman.io/replicated-storage'), 'orphans') ?? {});
+
+    return [
+      ...directories.map((directory): OrphanRow => ({ name: text(directory, 'name'), node, kind: 'directory' })),
+      ...copies.map((name): OrphanRow => ({ name, node, kind: 'replicated copy' })),
+    ];
+  });
+
+  return rows.sort((a, b) => a.name.localeCompare(b.name) || a.node.localeCompare(b.node));
+}
+
+/** `undefined` if the annotation is missing or no JSON. */
+function parsedAnnotation(object: Thing | undefined, key: string): unknown {
+  const value = object?.metadata.annotations?.[key];
+  if (!value) return undefined;
+
+  try {
+    return JSON.parse(value);
+  } catch {
+    return undefined;
+  }
 }
 
 /** Copies go by the volume's UID: those of an earlier claim with the same name hold other data. */

@@ -1,4 +1,4 @@
-/** The claims with their nodes and backups, and the backups of the cluster's objects. */
+/** The claims with their nodes and backups, the orphans, and the backups of the cluster's objects. */
 
 import { useEffect, useState } from 'preact/hooks';
 import { useObjects } from '../api/live';
@@ -7,7 +7,7 @@ import { json } from '../api/request';
 import { Refused, words } from '../api/status';
 import { type NodeState, stateOf } from '../model/node';
 import { span } from '../model/time';
-import { type ClaimRow, claimRows, type Listing } from '../model/volumes';
+import { type ClaimRow, claimRows, type Listing, type OrphanRow, orphanRows } from '../model/volumes';
 import { Age } from '../parts/age';
 import { Mark, type Tone } from '../parts/mark';
 import { Refusal } from '../parts/refusal';
@@ -78,31 +78,66 @@ function Claims() {
           <thead>
             <tr>{['Claim', 'Namespace', 'Status', 'Class', 'Size', 'Node', 'Last backup', 'Consistent copy'].map((title) => <th key={title}>{title}</th>)}</tr>
           </thead>
-          <tbody>{rows.slice(0, MAX_ROWS).map((row) => <Claim key={`${row.namespace}/${row.name}`} of={row} nodeState={stateOfNode(row.node)} />)}</tbody>
+          <tbody>{rows.slice(0, MAX_ROWS).map((row) => <Claim key={`${row.namespace}/${row.name}`} of={row} stateOfNode={stateOfNode} isStale={volumes.isStale} />)}</tbody>
         </table>
       )}
-      {rows.length > MAX_ROWS && <p class="empty">Showing {MAX_ROWS} of {rows.length} claims, those with a failed backup first. Select a namespace above.</p>}
+      {rows.length > MAX_ROWS && <p class="empty">Showing {MAX_ROWS} of {rows.length} claims, those with an unhealthy volume or a failed backup first. Select a namespace above.</p>}
+      <Orphans rows={orphanRows([...nodes.rows.values()].map((item) => item.object))} />
     </section>
   );
 }
 
-/** Without a `nodeState`, the user may not list nodes. */
-function Claim({ of, nodeState }: { of: ClaimRow; nodeState?: string }) {
+/** A node has no state if the user may not list nodes. */
+function Claim({ of, stateOfNode, isStale }: { of: ClaimRow; stateOfNode: (name: string) => string | undefined; isStale: boolean }) {
   const { tone, word, why, consistentAt } = of.backup;
   return (
     <tr>
       <td><a href={to({ page: 'persistentvolumeclaims', namespace: of.namespace, name: of.name })}>{of.name}</a></td>
       <td>{of.namespace}</td>
-      <td>{of.phase}</td>
+      <td>
+        {of.phase}
+        {of.replication && <p><Mark tone={isStale ? 'off' : of.replication.tone} /> {isStale && 'last known: '}{of.replication.word}</p>}
+        {of.replication?.why && <p class="quiet cause">{of.replication.why}</p>}
+      </td>
       <td>{of.storageClass}</td>
       <td>{of.size}</td>
-      <td>
-        {of.node && <a href={to({ page: 'nodes', name: of.node })}>{of.node}</a>}
-        {of.node && nodeState && nodeState !== 'Ready' && <p><Mark tone="bad" /> {nodeState}</p>}
-      </td>
+      <td>{of.nodes.map((name) => <Holder key={name} name={name} state={stateOfNode(name)} />)}</td>
       <td class="backup"><Mark tone={tone} /> {word}{why && <p class="quiet">{why}</p>}</td>
       <td>{consistentAt && <><Age time={consistentAt} /> old</>}</td>
     </tr>
+  );
+}
+
+function Holder({ name, state }: { name: string; state?: string }) {
+  return (
+    <div>
+      <a href={to({ page: 'nodes', name })}>{name}</a>
+      {state && state !== 'Ready' && <p><Mark tone="bad" /> {state}</p>}
+    </div>
+  );
+}
+
+function Orphans({ rows }: { rows: OrphanRow[] }) {
+  if (!rows.length) return null;
+
+  return (
+    <>
+      <h2>Orphans</h2>
+      <table>
+        <thead><tr><th>Volume</th><th>Node</th><th>Data</th><th>Next command</th></tr></thead>
+        <tbody>
+          {rows.slice(0, MAX_ROWS).map(({ name, node, kind }) => (
+            <tr key={`${name} ${node} ${kind}`}>
+              <td>{name}</td>
+              <td><a href={to({ page: 'nodes', name: node })}>{node}</a></td>
+              <td>{kind}</td>
+              <td><code>{kind === 'directory' ? 'raftsman orphans list' : 'raftsman volume list -A'}</code></td>
+            </tr>
+          ))}
+        </tbody>
+      </table>
+      {rows.length > MAX_ROWS && <p class="empty">Showing {MAX_ROWS} of {rows.length} orphans.</p>}
+    </>
   );
 }
 
