@@ -128,6 +128,9 @@ enum Step {
     Reopen,
 }
 
+/// openraft forbids an empty batch, and a leader keeps the entries that it is sending. Only a stream that it has already
+/// abandoned can ask for others, and openraft takes an empty batch there for a heartbeat. The alternatives are worse: an error
+/// stops the member, and later entries would be sent with the wrong predecessor.
 #[tokio::test]
 async fn purged_entries_are_never_replaced_by_later_ones() {
     let directory = tempfile::tempdir().unwrap();
@@ -196,6 +199,13 @@ proptest! {
                 let last = model.last().map(|e| e.log_id()).or(purged);
                 assert_eq!(log.bounds().await, (purged, last));
                 assert_eq!(log.read(0, u64::MAX).await, model);
+
+                // A batch for replication is empty only if its first entry was purged or truncated, and never fails.
+                let reader = log.storage.reader();
+                for start in 0..=next {
+                    let batch = reader.read_batch(start, start + 3).await.unwrap();
+                    assert_eq!(batch.first(), model.iter().find(|entry| entry.index() == start));
+                }
 
                 if let (Some(first), true) = (model.first(), model.len() > 2) {
                     let start = first.index() + 1;
