@@ -312,3 +312,30 @@ fn credential_plugin_may_return_a_p521_key() {
     assert!(has_certificate(print, json!({ "clientKeyData": key })).unwrap_err().contains("both a certificate"));
     assert_eq!(has_certificate("exit 3", json!({})), Err("credential plugin sh failed: exit status: 3".to_owned()));
 }
+
+#[tokio::test]
+async fn a_quiet_request_to_a_lost_master_fails_without_a_read_timeout() {
+    use tokio::io::AsyncReadExt as _;
+
+    /// `ret #0`: the socket drops every packet, like a machine that is gone.
+    const DROP_ALL: [socket2::SockFilter; 1] = [socket2::SockFilter::new(0x06, 0, 0, 0)];
+
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut config = kube::Config::new(format!("http://{}", listener.local_addr().unwrap()).parse().unwrap());
+    config.accept_invalid_certs = true;
+    config.read_timeout = None;
+    let client = single_server_client(config).unwrap();
+
+    let lose_master = async {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        stream.read_u8().await.unwrap();
+        socket2::SockRef::from(&stream).attach_filter(&DROP_ALL).unwrap();
+
+        stream
+    };
+    let request = http::Request::get("/api/v1/services?watch=true").body(Vec::new()).unwrap();
+    let watching = tokio::time::timeout(Duration::from_secs(60), client.request_text(request));
+
+    let (_still_open, watched) = tokio::join!(lose_master, watching);
+    assert!(watched.expect("the lost master was not noticed").is_err());
+}

@@ -276,6 +276,17 @@ fn running_node_is_warned_only_of_ports_that_are_not_its_own() {
 }
 
 #[test]
+fn port_of_replicated_volumes_is_checked_on_new_nodes() {
+    let mut fixture = Fixture::running("m1 n1", "");
+    fixture.edit("m1 n1 n2", "");
+    for name in ["m1", "n1", "n2"] {
+        fixture.facts(name).listening_ports = vec![6442];
+    }
+
+    assert_eq!(fixture.port_warnings(), ["n2: TCP port 6442"]);
+}
+
+#[test]
 fn a_node_needs_one_of_the_two_ports_of_its_resolver() {
     let mut fixture = Fixture::running("m1 n1", "");
     fixture.facts("m1").wildcard_ports = vec![53, 10053];

@@ -199,3 +199,26 @@ async fn run_within(
         Err(_) => Err(format!("timed out after {limit:?}")),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::FakePods;
+    use serde_json::json;
+    use std::pin::pin;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_post_start_hook_may_take_a_day() {
+        let container = json!({"name": "c", "lifecycle": {"postStart": {"exec": {"command": ["download"]}}}});
+        let container: Container = serde_json::from_value(container).unwrap();
+        let hook = post_start(&container).unwrap();
+
+        let pods = FakePods::new();
+        let downloading = pods.exec_gate.lock().await;
+        let mut running = pin!(run(&pods, "u", "c", None, &hook));
+        assert!(tokio::time::timeout(Duration::from_secs(86_400), &mut running).await.is_err());
+
+        drop(downloading);
+        assert_eq!(running.await.err(), None);
+    }
+}
