@@ -295,6 +295,19 @@ fn a_replicated_volume_is_a_problem_while_it_lacks_a_copy_or_its_quorum() {
 }
 
 #[test]
+fn a_degraded_volume_that_loses_its_quorum_stays_a_problem() {
+    let mut world = World::new();
+    let now = world.cluster.time.as_second();
+    let health = json!({ "state": "Unavailable", "message": "why", "since": now, "failingSince": now - 60 });
+    world.put(json!({
+        "apiVersion": "v1", "kind": "PersistentVolume",
+        "metadata": { "name": "pv", "annotations": { RECORD_ANNOTATION: json!({ "health": health }).to_string() } },
+    }));
+
+    assert_eq!(world.after(0), ["problem PersistentVolume pv: has no quorum: why"]);
+}
+
+#[test]
 fn an_orphaned_copy_is_a_notice_of_its_node() {
     let mut world = World::new();
     for (name, orphans) in [("n1", json!({})), ("n2", json!({ "pvc-1": {} }))] {

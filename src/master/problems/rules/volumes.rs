@@ -72,7 +72,9 @@ fn replication(object: &Object, volume: &Value) -> Vec<Finding> {
         let problem = Problem::new(reason, Scope::Cluster, subject.clone(), what).next(describe(&subject));
         problem.cause(cause).since(Timestamp::from_second(since).ok())
     };
-    let unhealthy = |reason, what| problem(reason, what, &health.message, health.since);
+    // A volume that goes from bad to worse gets no second grace period.
+    let since = health.failing_since.unwrap_or(health.since);
+    let unhealthy = |reason, what| problem(reason, what, &health.message, since);
 
     let state = match health.state {
         HealthState::Healthy => None,

@@ -151,6 +151,9 @@ pub struct Health {
     pub message: String,
     /// When the state began.
     pub since: i64,
+    /// Since when it has been either degraded or unavailable, if it is.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failing_since: Option<i64>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

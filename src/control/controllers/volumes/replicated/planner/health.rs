@@ -92,8 +92,10 @@ impl Planner<'_> {
             HealthState::Healthy
         };
 
+        let is_failing = matches!(state, HealthState::Degraded | HealthState::Unavailable);
+
         let mut parts = Vec::new();
-        if matches!(state, HealthState::Degraded | HealthState::Unavailable) {
+        if is_failing {
             let unwell = voters.iter().filter(|voter| self.condition(voter) != Condition::Healthy);
             parts.extend(unwell.map(|voter| self.describe_copy(voter)));
 
@@ -111,6 +113,7 @@ impl Planner<'_> {
 
         let previous = &self.record.health;
         let since = if previous.state == state { previous.since } else { self.facts.now };
-        self.record.health = Health { state, message: parts.join("; "), since };
+        let failing_since = is_failing.then(|| previous.failing_since.unwrap_or(self.facts.now));
+        self.record.health = Health { state, message: parts.join("; "), since, failing_since };
     }
 }
