@@ -21,6 +21,7 @@ pub mod standby;
 #[cfg(test)]
 mod stored_workload_tests;
 mod views;
+pub mod volume_metrics;
 
 pub use api_services::ApiServices;
 pub use ca_publishers::CaPublishers;

@@ -7,6 +7,7 @@ use raftsman_logs::search::Coordinator;
 use raftsman_master_admin::{MemberOperations, SupportOperations};
 use raftsman_master_backups::VolumeBackups;
 use raftsman_master_federation::Federation;
+use raftsman_master_leader::volume_metrics;
 use raftsman_master_problems::ProblemMonitor;
 use raftsman_util::metrics::Registry;
 use raftsman_util::panic_guard;
@@ -54,6 +55,7 @@ impl Operations for MasterOperations {
         registry.const_counters("raftsman_panics_total", help, ["part"], panics);
         let mut text = [registry.encode(), raftsman_master_leader::metrics::render()].concat();
         text.extend(self.members.iter().map(Operations::metrics));
+        text.extend(self.members.iter().map(|members| volume_metrics::render(&members.joins.api.store().view())));
         text.extend(self.federation.iter().map(|federation| federation.metrics()));
         text.extend(self.problems.iter().map(|problems| problems.metrics()));
         text
