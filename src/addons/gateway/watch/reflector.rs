@@ -1,32 +1,25 @@
 //! Reflector: lists the objects of one kind, then watches them until the process exits.
-//!
-//! Mirrors Kubernetes' `staging/src/k8s.io/client-go/tools/cache/reflector.go`.
-//!
-//! `kube::runtime::watcher` hides bookmarks and the end of a watch from its caller. It would therefore reconnect without
-//! a delay to a master that has no quorum, and a stalled watch would look like a quiet one. It also decodes a whole page
-//! at once, before a tenant's quota can drop any of it.
 
+use crate::watch::observed_client;
 use crate::watch::quota::{ObjectQuota, WatchId};
+use crate::watch::raw_object::RawObject;
 use crate::watch::stall::StallDetector;
 use anyhow::Context as _;
-use futures::TryStreamExt as _;
-use http::Request;
-use kube::Client;
-use kube::core::WatchEvent;
-use serde::Deserialize;
+use futures::StreamExt as _;
+use kube::runtime::watcher::{self, Event, watcher};
+use kube::{Api, Client};
 use serde_json::Value;
-use serde_json::value::RawValue;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::sync::Notify;
 
 /// An object of any kind can have a megabyte.
-const PAGE_SIZE: usize = 50;
+const PAGE_SIZE: u32 = 50;
 /// Watches restart this often, so that the client's read timeout can tell a quiet one from one on a master that hangs.
 const WATCH_TIMEOUT_SECONDS: u32 = 20;
-const RETRY_DELAY: Duration = Duration::from_secs(1);
+pub(super) const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// A kind that the cluster does not serve is polled with exponential backoff. The first delays are short because a
 /// proxy can start before the CRDs of its own manifest are established.
 const MISSING_KIND_MIN_DELAY: Duration = Duration::from_millis(100);
@@ -74,26 +67,9 @@ impl ListWatch {
     }
 }
 
-#[derive(Deserialize)]
-struct List {
-    metadata: ListMetadata,
-    /// Parsed one at a time, because a `Value` is many times larger than its text.
-    #[serde(default)]
-    items: Vec<Box<RawValue>>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct ListMetadata {
-    #[serde(default)]
-    resource_version: String,
-    #[serde(default, rename = "continue")]
-    next: String,
-}
-
 /// Calls `on_change` with the initial list and with every later change.
 pub async fn reflect(client: Client, source: ListWatch, quota: Arc<ObjectQuota>, on_change: impl Fn(Change)) {
-    let stall = StallDetector::default();
+    let stall = Arc::new(StallDetector::default());
 
     tokio::join!(stall.report(source.path), list_and_watch_forever(&client, source, &quota, &stall, on_change));
 }
@@ -102,7 +78,7 @@ async fn list_and_watch_forever(
     client: &Client,
     source: ListWatch,
     quota: &ObjectQuota,
-    stall: &StallDetector,
+    stall: &Arc<StallDetector>,
     on_change: impl Fn(Change),
 ) {
     let mut missing_kind_delay = Duration::ZERO;
@@ -156,120 +132,80 @@ async fn list_and_watch(
     client: &Client,
     source: ListWatch,
     quota: &ObjectQuota,
-    stall: &StallDetector,
+    stall: &Arc<StallDetector>,
     on_change: &impl Fn(Change),
 ) -> anyhow::Result<()> {
-    quota.begin_list(source.id());
+    let watch_ended = Arc::new(Notify::new());
+    let client = observed_client::wrap(client.clone(), stall.clone(), watch_ended.clone());
 
-    let mut items = Vec::new();
-    let mut next = String::new();
-    let mut version = loop {
-        let query =
-            query(&[("limit", &PAGE_SIZE.to_string()), ("continue", &next), ("fieldSelector", source.field_selector)]);
-        let list: List = client.request(get(source.path, &query)?).await.context("list")?;
-        for item in list.items {
-            let mut object: Value = serde_json::from_str(item.get()).context("list")?;
-            if source.admit(&mut object, quota) {
-                items.push(object);
-            }
-        }
+    let api = Api::<RawObject>::all_with(client, &source.path);
+    let config = watcher::Config::default().fields(source.field_selector);
+    let mut events = pin!(watcher(api, config.page_size(PAGE_SIZE).timeout(WATCH_TIMEOUT_SECONDS)));
 
-        if list.metadata.next.is_empty() {
-            break list.metadata.resource_version;
-        }
-        next = list.metadata.next;
-    };
-    on_change(Change::Replace(items));
-
+    let mut listed = Vec::new();
     loop {
-        let started = Instant::now();
-        match watch(client, source, quota, stall, &mut version, on_change).await {
-            Ok(can_resume) => {
-                // Every watch can end at once, as on a master without a quorum.
-                tokio::time::sleep_until(started + RETRY_DELAY).await;
+        let event = tokio::select! {
+            event = events.next() => event.context("the watcher has ended")?,
+            () = watch_ended.notified() => {
+                if quota.needs_list(source.id()) {
+                    return Ok(());
+                }
+                continue;
+            }
+        };
 
-                if !can_resume || quota.needs_list(source.id()) {
+        match event {
+            Ok(Event::Init) => quota.begin_list(source.id()),
+            Ok(Event::InitApply(object)) => {
+                let mut object = object.parse().context("list")?;
+                if source.admit(&mut object, quota) {
+                    listed.push(object);
+                }
+            }
+            Ok(Event::InitDone) => on_change(Change::Replace(std::mem::take(&mut listed))),
+            Ok(Event::Apply(object)) => {
+                let mut object = object.parse().context("watch")?;
+                on_change(if source.admit(&mut object, quota) { Change::Put(object) } else { Change::Delete(object) });
+            }
+            Ok(Event::Delete(object)) => {
+                let object = object.parse().context("watch")?;
+                quota.release(source.id(), &object);
+                on_change(Change::Delete(object));
+            }
+            Err(watcher::Error::InitialListFailed(error)) => return Err(error).context("list"),
+            Err(error @ watcher::Error::NoResourceVersion) => return Err(error.into()),
+            Err(error) => {
+                let has_expired = has_expired(&error);
+                tracing::debug!("{}: {error}", source.path);
+                stall.record_error(&error.into());
+
+                tokio::time::sleep(RETRY_DELAY).await;
+                if has_expired {
                     return Ok(());
                 }
             }
-            Err(error) => {
-                tracing::debug!("{}: {error:#}", source.path);
-                stall.record_error(&error);
-                tokio::time::sleep(RETRY_DELAY).await;
-            }
         }
     }
 }
 
-/// Runs one watch request. Returns `false` if the resource version is too old and a new list is needed.
-async fn watch(
-    client: &Client,
-    source: ListWatch,
-    quota: &ObjectQuota,
-    stall: &StallDetector,
-    version: &mut String,
-    on_change: &impl Fn(Change),
-) -> anyhow::Result<bool> {
-    let query = query(&[
-        ("watch", "true"),
-        ("allowWatchBookmarks", "true"),
-        ("timeoutSeconds", &WATCH_TIMEOUT_SECONDS.to_string()),
-        ("resourceVersion", version),
-        ("fieldSelector", source.field_selector),
-    ]);
-
-    let events = match client.request_events::<Value>(get(source.path, &query)?).await {
-        Err(kube::Error::Api(status)) if status.code == 410 => return Ok(false),
-        events => events.context("watch")?,
-    };
-
-    let mut events = pin!(events);
-    while let Some(event) = events.try_next().await.context("watch")? {
-        let object =
-            match event {
-                WatchEvent::Added(mut object) | WatchEvent::Modified(mut object) => {
-                    if source.admit(&mut object, quota) { Change::Put(object) } else { Change::Delete(object) }
-                }
-                WatchEvent::Deleted(object) => {
-                    quota.release(source.id(), &object);
-                    Change::Delete(object)
-                }
-                WatchEvent::Bookmark(bookmark) => {
-                    *version = bookmark.metadata.resource_version;
-                    stall.record_progress();
-                    continue;
-                }
-                WatchEvent::Error(status) if status.code == 410 => return Ok(false),
-                WatchEvent::Error(status) => anyhow::bail!("{}", status.message),
-            };
-
-        if let Change::Put(object) | Change::Delete(object) = &object
-            && let Some(new) = object["metadata"]["resourceVersion"].as_str()
-        {
-            new.clone_into(version);
-        }
-        on_change(object);
+/// The watcher lists again by itself only if an event says so, not if the response's status does.
+fn has_expired(error: &watcher::Error) -> bool {
+    match error {
+        watcher::Error::WatchError(status)
+        | watcher::Error::WatchStartFailed(kube::Error::Api(status))
+        | watcher::Error::WatchFailed(kube::Error::Api(status)) => status.code == 410,
+        _ => false,
     }
-
-    Ok(true)
-}
-
-fn query(pairs: &[(&str, &str)]) -> String {
-    let non_empty = pairs.iter().filter(|(_, value)| !value.is_empty());
-    url::form_urlencoded::Serializer::new(String::new()).extend_pairs(non_empty).finish()
-}
-
-fn get(path: &str, query: &str) -> Result<Request<Vec<u8>>, http::Error> {
-    Request::get(format!("{path}?{query}")).body(Vec::new())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use http::Response;
+    use http::{Request, Response};
     use kube::client::Body;
     use std::convert::Infallible;
     use tokio::sync::mpsc;
+    use tokio::time::Instant;
 
     /// The time between the first two watches, if the server responds to each with `events` and ends it.
     async fn watch_interval(events: &'static str) -> Duration {
@@ -280,7 +216,7 @@ mod tests {
                 sender.send(Instant::now()).unwrap();
             }
 
-            let body = if is_watch { events } else { r#"{"metadata":{"resourceVersion":"1"}}"# };
+            let body = if is_watch { events } else { r#"{"metadata":{"resourceVersion":"1"},"items":[]}"# };
             std::future::ready(Ok::<_, Infallible>(Response::new(Body::from(body.as_bytes().to_vec()))))
         });
 
@@ -299,5 +235,43 @@ mod tests {
 
         assert_eq!(watch_interval("").await, RETRY_DELAY);
         assert_eq!(watch_interval(expired).await, RETRY_DELAY);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn pages_and_events_arrive_in_order_and_an_expired_watch_lists_again() {
+        let server = tower::service_fn(|request: Request<Body>| {
+            let query = request.uri().query().unwrap();
+            let object = |name, version| format!(r#"{{"metadata":{{"name":"{name}","resourceVersion":"{version}"}}}}"#);
+            let event = |kind, object| format!("{{\"type\":\"{kind}\",\"object\":{object}}}\n");
+            let page = |metadata, object| format!(r#"{{"metadata":{{{metadata}}},"items":[{object}]}}"#);
+
+            let (status, body) = if query.contains("resourceVersion=4") {
+                (410, r#"{"status":"Failure","reason":"Expired","code":410}"#.to_owned())
+            } else if query.contains("watch=true") {
+                (200, event("ADDED", object("c", 3)) + &event("DELETED", object("a", 4)))
+            } else if query.contains("continue=next") {
+                (200, page(r#""resourceVersion":"2""#, object("b", 2)))
+            } else {
+                (200, page(r#""resourceVersion":"2","continue":"next""#, object("a", 1)))
+            };
+            std::future::ready(Response::builder().status(status).body(Body::from(body.into_bytes())))
+        });
+
+        let (sender, mut changes) = mpsc::unbounded_channel();
+        let name = |object: &Value| object["metadata"]["name"].as_str().unwrap().to_owned();
+        let describe = move |change| match change {
+            Change::Replace(objects) => objects.iter().map(name).collect(),
+            Change::Put(object) => format!("+{}", name(&object)),
+            Change::Delete(object) => format!("-{}", name(&object)),
+        };
+
+        let quota = Arc::new(ObjectQuota::new(1 << 20));
+        let on_change = move |change| sender.send(describe(change)).unwrap();
+        tokio::spawn(reflect(Client::new(server, "default"), ListWatch::all("/api/v1/services"), quota, on_change));
+
+        for expected in ["ab", "+c", "-a", "ab"] {
+            let change = tokio::time::timeout(Duration::from_secs(60), changes.recv()).await.unwrap();
+            assert_eq!(change.as_deref(), Some(expected));
+        }
     }
 }

@@ -62,7 +62,7 @@ mod tests {
     use std::sync::Arc;
     use tokio::time::{Instant, sleep, sleep_until};
 
-    const LIST: &str = r#"{"metadata":{"resourceVersion":"1"}}"#;
+    const LIST: &str = r#"{"metadata":{"resourceVersion":"1"},"items":[]}"#;
     const BOOKMARK: &str =
         r#"{"type":"BOOKMARK","object":{"kind":"Service","apiVersion":"v1","metadata":{"resourceVersion":"1"}}}"#;
     const FORBIDDEN: &str = r#"{"status":"Failure","code":403,"message":"cannot watch services"}"#;
