@@ -21,6 +21,7 @@ const COMMIT_INTERVAL: Duration = Duration::from_millis(10);
 const NODE: &str = "n2";
 const DESTINATION: &str = "n3";
 const NODE_PORT: u16 = 30432;
+const COPY_PORT: u16 = 30433;
 
 /// The pre hook shows that a backup is between its passes, and keeps it there for a moment.
 const MANIFEST: &str = r#"
@@ -50,6 +51,25 @@ metadata: {name: ledger}
 spec: {type: NodePort, selector: {app: ledger}, ports: [{port: 5432, nodePort: 30432}]}
 "#;
 
+/// A second database, on a restored claim.
+const COPY_MANIFEST: &str = r#"
+apiVersion: v1
+kind: Pod
+metadata: {name: copy, labels: {app: copy}}
+spec:
+  securityContext: {runAsUser: 999, runAsGroup: 999}
+  containers:
+  - name: postgres
+    image: raftsman.local/postgres:1
+    volumeMounts: [{name: data, mountPath: /var/lib/postgresql}]
+  volumes: [{name: data, persistentVolumeClaim: {claimName: copy}}]
+---
+apiVersion: v1
+kind: Service
+metadata: {name: copy}
+spec: {type: NodePort, selector: {app: copy}, ports: [{port: 5432, nodePort: 30433}]}
+"#;
+
 /// Commits the rows 1, 2, 3 and so on, each until it is acknowledged.
 #[derive(Default)]
 struct Writer {
@@ -77,7 +97,7 @@ impl Writer {
 
     /// Commits rows for as long as `work` takes.
     fn during<T>(&self, c: &Cluster, work: impl FnOnce() -> Result<T>) -> Result<T> {
-        let address = address(c)?;
+        let address = address(c, NODE_PORT)?;
         self.is_stopped.store(false, SeqCst);
 
         std::thread::scope(|scope| {
@@ -130,16 +150,17 @@ fn survives_the_loss_of_all_hosts(c: &Cluster, measurements: &mut Measurements, 
     let section = configure(c, settings, &store, &credentials)?;
 
     c.apply(&MANIFEST.replace("CLASS", class.name()))?;
-    query(c, "CREATE TABLE IF NOT EXISTS numbers (n bigint PRIMARY KEY)")?;
+    query(c, NODE_PORT, "CREATE TABLE IF NOT EXISTS numbers (n bigint PRIMARY KEY)")?;
     // So that a restore lasts long enough to be interrupted.
     c.k("exec ledger-0 -- dd if=/dev/urandom of=/var/lib/postgresql/ballast bs=1M count=200")?;
-    let checksum = || c.k("exec ledger-0 -- md5sum /var/lib/postgresql/ballast");
-    let ballast = checksum()?;
+    let ballast = checksum(c, "ledger-0")?;
 
     let with_passphrase = format!("--passphrase-file {}", passphrase.display());
     let writer = Writer::default();
     let rows_before_backup = writer.during(c, || {
-        interrupt_backups(c, &writer, &mut store)?;
+        let rows = interrupt_backups(c, &writer, &mut store)?;
+        check_only_copy(c, rows, &ballast)?;
+
         let rows = writer.wait_for_progress(c)?;
         c.raftsman(&format!("backup {} --with-keys {with_passphrase}", file.display()))?.ok()?;
         Ok(rows)
@@ -164,22 +185,22 @@ fn survives_the_loss_of_all_hosts(c: &Cluster, measurements: &mut Measurements, 
     interrupt_restore(c, &mut store, class)?;
     c.raftsman("restore --volumes")?.ok()?;
 
-    let rows = count_rows(c)?;
+    let rows = count_rows(c, NODE_PORT)?;
     measurements.add("restore of PostgreSQL through three faults", start.elapsed());
     ensure!(rows >= rows_before_backup, "{rows} rows, but {rows_before_backup} preceded the backup");
-    ensure!(checksum()? == ballast, "the large file differs after the restore");
+    ensure!(checksum(c, "ledger-0")? == ballast, "the large file differs after the restore");
 
     writer.committed.store(rows, SeqCst);
     let committed = writer.during(c, || {
-        interrupt_move(c, &mut store)?;
+        move_to_other_node(c, &mut store)?;
         if class == Class::Replicated {
-            c.raftsman("volume move data-ledger-0 --class replicated")?.ok()?;
+            move_to_replicated(c)?;
         }
         writer.wait_for_progress(c)
     })?;
-    let rows = count_rows(c)?;
+    let rows = count_rows(c, NODE_PORT)?;
     ensure!(rows >= committed, "{rows} rows after the move, but {committed} were committed");
-    ensure!(checksum()? == ballast, "the large file differs after the move");
+    ensure!(checksum(c, "ledger-0")? == ballast, "the large file differs after the move");
 
     c.k("delete statefulset/ledger service/ledger pvc/data-ledger-0 --timeout=90s").map(drop)
 }
@@ -198,13 +219,14 @@ fn configure(c: &Cluster, mut settings: Value, store: &SeaweedFs, credentials: &
     Ok(section)
 }
 
-fn interrupt_backups(c: &Cluster, writer: &Writer, store: &mut SeaweedFs) -> Result<()> {
+/// Only the backup that loses its leader makes a copy. Returns the rows that preceded it.
+fn interrupt_backups(c: &Cluster, writer: &Writer, store: &mut SeaweedFs) -> Result<u64> {
     writer.wait_for_progress(c)?;
     let without_node = back_up_with(c, || c.host("kill", NODE))?;
     ensure!(without_node.code == 1 && without_node.stdout.contains("data-ledger-0 is missing in"), "{without_node:?}");
     c.host("start", NODE)?;
 
-    writer.wait_for_progress(c)?;
+    let rows = writer.wait_for_progress(c)?;
     let leader = c.leader()?;
     back_up_with(c, || c.host("kill", &leader))?.ok().context("the next leader must finish the backup")?;
     c.host("start", &leader)?;
@@ -215,7 +237,24 @@ fn interrupt_backups(c: &Cluster, writer: &Writer, store: &mut SeaweedFs) -> Res
         Ok(())
     })?;
     ensure!(without_store.code == 1 && without_store.stdout.contains(" is missing in"), "{without_store:?}");
-    store.resume(c)
+    store.resume(c)?;
+
+    Ok(rows)
+}
+
+/// The copy that two leaders have made is as whole as reported, and the failed backup after it has not harmed it.
+fn check_only_copy(c: &Cluster, rows_before_backup: u64, ballast: &str) -> Result<()> {
+    c.raftsman("restore --claim data-ledger-0 --to copy")?.ok()?;
+    c.apply(COPY_MANIFEST)?;
+
+    let rows = count_rows(c, COPY_PORT)?;
+    ensure!(rows >= rows_before_backup, "the copy has {rows} rows, but {rows_before_backup} preceded the backup");
+    ensure!(checksum(c, "copy")? == ballast, "the large file differs in the copy");
+
+    // The next backup must have only one volume.
+    let volume = c.field("pvc copy", ".spec.volumeName")?;
+    c.k("delete pod/copy service/copy pvc/copy --timeout=90s")?;
+    c.wait("the copy's volume is deleted", TIMEOUT, || Ok(!c.k("get pv -oname")?.contains(&volume))).map(drop)
 }
 
 /// Injects a fault between the two passes of a backup, and returns the outcome.
@@ -281,20 +320,43 @@ fn interrupt_restore(c: &Cluster, store: &mut SeaweedFs, class: Class) -> Result
 }
 
 /// Kills the destination's node during the first copy, and the leader, the store and the command while the pod is stopped.
-fn interrupt_move(c: &Cluster, store: &mut SeaweedFs) -> Result<()> {
+fn move_to_other_node(c: &Cluster, store: &mut SeaweedFs) -> Result<()> {
     c.k(r#"patch statefulset ledger -p {"spec":{"template":{"spec":{"nodeSelector":null}}}}"#)?;
     c.k("rollout status statefulset/ledger --timeout=120s")?;
 
-    let line = format!("volume move data-ledger-0 --class local-path --node {DESTINATION}");
+    move_with(c, &format!("--class local-path --node {DESTINATION}"), || inject_move_faults(c, store))?;
+    c.wait("the pod runs on the new volume", TIMEOUT, || Ok(c.field("pod ledger-0", ".spec.nodeName")? == DESTINATION))
+        .map(drop)
+}
+
+/// Kills the node that has the only current data, and the command, while the pod is stopped.
+fn move_to_replicated(c: &Cluster) -> Result<()> {
+    move_with(c, "--class replicated", || {
+        wait_for_last_pass(c)?;
+        c.host("kill", DESTINATION)?;
+        c.host("start", DESTINATION)
+    })?;
+
+    let class = c.field("pvc data-ledger-0", ".spec.storageClassName")?;
+    ensure!(class == Class::Replicated.name(), "the claim has the class {class}");
+    Ok(())
+}
+
+/// Injects faults into a move, kills the command, and finishes the move with another.
+fn move_with(c: &Cluster, flags: &str, faults: impl FnOnce() -> Result<()>) -> Result<()> {
+    let line = format!("volume move data-ledger-0 {flags}");
     let mut command = c.raftsman_command(&line).stdout(Stdio::null()).spawn()?;
-    let injected = inject_move_faults(c, store);
+    let injected = faults();
     // It may have given up already.
     let _ = command.kill();
     command.wait()?;
     injected?;
 
-    c.raftsman(&line)?.ok()?;
-    c.wait("the pod runs on the new volume", TIMEOUT, || Ok(c.field("pod ledger-0", ".spec.nodeName")? == DESTINATION))
+    c.raftsman(&line)?.ok().map(drop)
+}
+
+fn wait_for_last_pass(c: &Cluster) -> Result<()> {
+    c.wait("the pod is being stopped", TIMEOUT, || Ok(c.field("pvc data-ledger-0", ".status.phase")? == "Lost"))
         .map(drop)
 }
 
@@ -307,30 +369,34 @@ fn inject_move_faults(c: &Cluster, store: &mut SeaweedFs) -> Result<()> {
     c.host("start", DESTINATION)?;
 
     let leader = c.leader()?;
-    c.wait("the pod is being stopped", TIMEOUT, || Ok(c.field("pvc data-ledger-0", ".status.phase")? == "Lost"))?;
+    wait_for_last_pass(c)?;
     c.host("kill", &leader)?;
     store.kill();
     c.host("start", &leader)?;
     c.wait_for_masters(&c.masters()).map(drop)
 }
 
+fn checksum(c: &Cluster, pod: &str) -> Result<String> {
+    c.k(&format!("exec {pod} -- md5sum /var/lib/postgresql/ballast"))
+}
+
 /// Fails unless the rows count from 1 without a gap.
-fn count_rows(c: &Cluster) -> Result<u64> {
-    let counts = query(c, "SELECT count(*) FROM numbers UNION ALL SELECT max(n) FROM numbers")?;
+fn count_rows(c: &Cluster, port: u16) -> Result<u64> {
+    let counts = query(c, port, "SELECT count(*) FROM numbers UNION ALL SELECT max(n) FROM numbers")?;
     let [count, highest] = &counts[..] else { anyhow::bail!("unexpected result: {counts:?}") };
     ensure!(count == highest, "{count} rows, but the highest is {highest}");
 
     Ok(count.parse()?)
 }
 
-fn address(c: &Cluster) -> Result<SocketAddr> {
-    Ok(SocketAddr::new(c.address(NODE)?.parse()?, NODE_PORT))
+fn address(c: &Cluster, port: u16) -> Result<SocketAddr> {
+    Ok(SocketAddr::new(c.address(NODE)?.parse()?, port))
 }
 
-fn query(c: &Cluster, sql: &str) -> Result<Vec<String>> {
+fn query(c: &Cluster, port: u16, sql: &str) -> Result<Vec<String>> {
     let mut rows = Vec::new();
     c.wait("PostgreSQL answers", TIMEOUT, || {
-        rows = Connection::open(address(c)?)?.query(sql)?;
+        rows = Connection::open(address(c, port)?)?.query(sql)?;
         Ok(true)
     })?;
     Ok(rows)
