@@ -16,6 +16,8 @@ use std::time::{Duration, Instant};
 
 const TIMEOUT: Duration = Duration::from_secs(240);
 const COMMIT_INTERVAL: Duration = Duration::from_millis(10);
+/// A database that commits nothing for this long is taken to be frozen.
+const STALL: Duration = Duration::from_secs(3);
 
 /// Not the host of the object store.
 const NODE: &str = "n2";
@@ -114,6 +116,21 @@ impl Writer {
         c.wait("rows are committed", TIMEOUT, || Ok(self.committed.load(SeqCst) > before + 20))?;
         Ok(self.committed.load(SeqCst))
     }
+
+    fn wait_for_stall(&self, c: &Cluster) -> Result<()> {
+        let mut rows = self.committed.load(SeqCst);
+        let mut since = Instant::now();
+
+        c.wait("the pod is frozen", TIMEOUT, || {
+            let current = self.committed.load(SeqCst);
+            if current != rows {
+                rows = current;
+                since = Instant::now();
+            }
+            Ok(since.elapsed() >= STALL)
+        })
+        .map(drop)
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -160,6 +177,9 @@ fn survives_the_loss_of_all_hosts(c: &Cluster, measurements: &mut Measurements, 
     let rows_before_backup = writer.during(c, || {
         let rows = interrupt_backups(c, &writer, &mut store)?;
         check_only_copy(c, rows, &ballast)?;
+        if class == Class::LocalPath {
+            kill_agent_in_freeze(c, &writer, &mut store)?;
+        }
 
         let rows = writer.wait_for_progress(c)?;
         c.raftsman(&format!("backup {} --with-keys {with_passphrase}", file.display()))?.ok()?;
@@ -240,6 +260,22 @@ fn interrupt_backups(c: &Cluster, writer: &Writer, store: &mut SeaweedFs) -> Res
     store.resume(c)?;
 
     Ok(rows)
+}
+
+/// Without the store, the second pass goes on for as long as restic retries. The pod must thaw while its agent is dead.
+fn kill_agent_in_freeze(c: &Cluster, writer: &Writer, store: &mut SeaweedFs) -> Result<()> {
+    writer.wait_for_progress(c)?;
+    let without_agent = back_up_with(c, || {
+        store.kill();
+        writer.wait_for_stall(c)?;
+
+        c.kill_process(NODE)?;
+        writer.wait_for_progress(c)?;
+        c.host("start", NODE)
+    })?;
+
+    ensure!(without_agent.code == 1 && without_agent.stdout.contains(" is missing in"), "{without_agent:?}");
+    store.resume(c)
 }
 
 /// The copy that two leaders have made is as whole as reported, and the failed backup after it has not harmed it.

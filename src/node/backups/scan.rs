@@ -183,7 +183,9 @@ fn update_ctime(parent: BorrowedFd<'_>, name: &CStr, stat: &Stat) -> io::Result<
 #[cfg(test)]
 mod tests {
     use super::*;
+    use raftsman_sys::SharedPage;
     use std::os::unix::fs::{MetadataExt as _, symlink};
+    use std::sync::atomic::Ordering;
 
     fn walk(root: &Path, threshold: Duration, on_change: OnChange) -> (bool, Survey) {
         let mut walk = Walk { threshold, on_change, survey: Survey::default() };
@@ -224,6 +226,22 @@ mod tests {
             change(root.path());
             assert!(!walk(root.path(), threshold, OnChange::Stop).0);
         }
+    }
+
+    #[test]
+    fn a_write_through_mmap_to_a_page_that_was_dirty_before_the_baseline_is_seen() {
+        let root = tempfile::tempdir().unwrap();
+        let page = SharedPage::from_file(&root.path().join("mapped")).unwrap();
+        page.u64s[0].store(1, Ordering::SeqCst);
+
+        let baseline = Baseline::establish(root.path()).unwrap();
+        let threshold = next_tick();
+        assert!(walk(root.path(), threshold, OnChange::Stop).0);
+
+        page.u64s[0].store(2, Ordering::SeqCst);
+        let is_unchanged = walk(root.path(), threshold, OnChange::Stop).0;
+        // On any other file system, restic reads every file.
+        assert!(!is_unchanged || !baseline.tracks_writes);
     }
 
     #[test]
