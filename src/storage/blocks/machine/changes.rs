@@ -20,7 +20,7 @@ pub(crate) struct Changes {
     masks: Mutex<BTreeMap<u64, u64>>,
     /// The blocks in `masks`, counted once for each change.
     written_blocks: AtomicU64,
-    /// A transfer has changed the image, which is not recorded.
+    /// A transfer may have changed the image, which is not recorded.
     is_incomplete: AtomicBool,
 }
 
@@ -89,7 +89,8 @@ impl Machine {
             chunk_blocks: self.image.chunk_blocks,
             masks: Mutex::default(),
             written_blocks: AtomicU64::new(0),
-            is_incomplete: AtomicBool::new(false),
+            // A transfer interrupts only the trackers that exist when it begins.
+            is_incomplete: AtomicBool::new(!self.view().is_settled()),
         });
         state.trackers.retain(|tracker| tracker.strong_count() > 0);
         state.trackers.push(Arc::downgrade(&changes));
@@ -162,6 +163,68 @@ impl Machine {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::image::Image;
+    use crate::meta::{Horizon, Meta, MetaFile};
+    use crate::options::Options;
+    use crate::protocol::Cursor;
+    use crate::types::{CommittedLeaderId, CopyId, Lineage};
+    use bytes::Bytes;
+    use raftsman_raft::files::{Files, RealFiles};
+    use std::path::Path;
+
+    const TERM: u64 = 1;
+
+    fn group_at(index: u64) -> Group {
+        Group { applied: Some(LogId::new(CommittedLeaderId::new(TERM), index)), size: BLOCK_SIZE, ..Group::default() }
+    }
+
+    /// A copy of one block, in the middle of a transfer.
+    fn receiver(directory: &Path) -> Machine {
+        let files: Arc<dyn Files> = Arc::new(RealFiles::open(directory).unwrap());
+        let image = Image::create(&*files, 1).unwrap();
+        image.reserve(BLOCK_SIZE).unwrap();
+        image.initialize(0..1).unwrap();
+
+        let meta = Meta {
+            volume: "volume".into(),
+            id: CopyId { lineage: Lineage(1), member: 1 },
+            chunk_blocks: 1,
+            log: Options::default().log_budget(BLOCK_SIZE),
+            capacity: BLOCK_SIZE,
+            group: group_at(1),
+            is_transferred: false,
+            horizon: Horizon { entry: None, transfer_term: Some(TERM) },
+            cursor: Cursor::default(),
+            ended_epoch: 0,
+            is_retired: false,
+            recovering: None,
+            previous: None,
+        };
+        MetaFile::create(&*files, &meta).unwrap();
+        let (meta_file, meta) = MetaFile::open(&*files).unwrap();
+
+        let lock = files.lock().unwrap();
+        Machine::new(files, lock, image, meta_file, meta, None)
+    }
+
+    #[test]
+    fn a_repair_that_began_during_a_transfer_keeps_the_transferred_block() {
+        let directory = tempfile::tempdir().unwrap();
+        let machine = receiver(directory.path());
+        let stale = machine.image.read(0..1).unwrap();
+        let (changes, _) = machine.track().unwrap();
+
+        let transferred = Bytes::from(vec![7; BLOCK_SIZE as usize]);
+        machine.image.write(0, transferred.clone()).unwrap();
+        machine.update_view(|view| {
+            view.group = group_at(9);
+            view.horizon.end_transfer(view.group.applied.unwrap());
+        });
+        assert!(machine.view().is_settled());
+
+        machine.mend(&changes, &stale).unwrap();
+        assert_eq!(machine.image.read(0..1).unwrap().into_data(), Ok(transferred));
+    }
 
     #[test]
     fn runs_cover_exactly_the_set_bits() {
