@@ -24,8 +24,7 @@ impl Run {
             5..7 => self.fail_a_checkpoint().await,
             7..9 => self.delay_a_transfer().await,
             9 => self.damage_a_sender().await,
-            10 => self.interrupt_a_transfer().await,
-            _ => {}
+            _ => self.interrupt_a_transfer().await,
         }
     }
 
@@ -170,7 +169,8 @@ impl Run {
         self.note("damaged sender", sender);
     }
 
-    /// Either end loses power during a transfer, and blocks that were sent already change before it resumes.
+    /// Either end loses power during a transfer or just after it, and blocks that were sent already change before it
+    /// resumes.
     async fn interrupt_a_transfer(self: &Arc<Self>) {
         let [sender, successor, receiver] = self.voters()[..] else { panic!("expected three voters") };
         let device = self.attach_at(sender).await;
@@ -178,7 +178,8 @@ impl Run {
 
         self.world.heal();
         self.await_transfer(successor).await;
-        self.world.sleep(0..10).await;
+        // The transfer takes about 20 ms, and no checkpoint follows it.
+        self.world.sleep(0..self.world.pick(&[10, 10, 60])).await;
         let victim = self.world.pick(&[sender, receiver]);
         self.world.crash(victim, Crash::Power);
 
@@ -187,7 +188,8 @@ impl Run {
         self.world.open(victim).await.unwrap();
         let holder = self.world.pick(&[sender, successor]);
         let device = self.attach_at(holder).await;
-        let block = self.world.range(0..INITIAL_BLOCKS);
+        // The first chunk is the likeliest to have been sent.
+        let block = self.world.range(0..self.world.pick(&[2, INITIAL_BLOCKS]));
         self.write_from(holder, &device, block).await.unwrap();
 
         self.world.heal();
