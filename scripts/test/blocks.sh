@@ -14,7 +14,9 @@ seeds=${1:-100000}
 
 # shellcheck disable=SC2119 # It needs no components.
 install_rust
-simulate=(cargo test --quiet --locked --profile trial --package raftsman-blocks --test volumes)
+use_script_settings
+# With the root package, the dependencies have the features of the other lanes and are not compiled again.
+simulate=(cargo test --quiet --locked --profile trial --package raftsman --package raftsman-blocks --test volumes)
 "${simulate[@]}" --no-run
 
 share=$(((seeds + $(nproc) - 1) / $(nproc)))
