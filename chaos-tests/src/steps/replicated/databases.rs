@@ -90,11 +90,12 @@ fn fail_over(testbed: &Testbed, writer: &RowWriter, loss: Loss) -> Result<Durati
         Loss::Power => testbed.cut_power(&[node]).map(|cut| power_cut = Some(cut)),
         Loss::Network => lab.host("cut", node),
     });
-    match power_cut {
-        Some(mut cut) => cut.heal(lab)?,
-        None => lab.host("heal", node)?,
-    }
+    let healed = match power_cut {
+        Some(mut cut) => cut.heal(lab),
+        None => lab.host("heal", node),
+    };
     let time = time?;
+    healed?;
 
     // After the old node's return, which must not have damaged anything.
     let [successor, ..] = testbed.wait_until_steady()?;
