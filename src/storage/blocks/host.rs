@@ -157,11 +157,11 @@ impl Host {
 
     /// Makes this node's copy the only one of a new lineage, as [`Replica::plan_recovery`] has described.
     pub async fn recover(&self, plan: &RecoveryPlan) -> Result<Replica, Error> {
-        let (id, last) = (plan.copy, plan.last);
+        let (id, last, accepted) = (plan.copy, plan.last, plan.to_string());
         self.change(&plan.volume, move |host, storage| async move {
             // A quorum may have returned since.
             let current = host.replica(&storage.volume).ok_or(Error::NotFound)?.plan_recovery().await?;
-            if (current.copy, current.last) != (id, last) {
+            if current.copy != id || current.last < last || current.to_string() != accepted {
                 return Err(Error::Refused(
                     "the copy has changed since the recovery was planned; plan it again".into(),
                 ));

@@ -194,12 +194,12 @@ impl Storage {
         Ok((Machine::new(files, lock, image, meta_file, meta, log.last), log))
     }
 
-    /// Records the decision to recover, if the copy is still as it was planned. [`Storage::load`] carries it out.
+    /// Records the decision to recover, if the copy still has all that was planned. [`Storage::load`] carries it out.
     pub(crate) fn begin_recovery(&self, id: CopyId, last: Option<LogId>) -> Result<(), Error> {
         let (machine, log) = self.load()?;
         let meta = machine.meta();
         let end = log.last.max(meta.group.applied);
-        if meta.id != id || end != last || !meta.horizon.is_reached(end) {
+        if meta.id != id || end < last || !meta.horizon.is_reached(end) {
             return Err(Error::Refused("the copy has changed since the recovery was planned; plan it again".into()));
         }
 

@@ -15,14 +15,14 @@ pub struct RecoveryPlan {
     pub abandoned: Vec<Node>,
     /// The last attachment that the survivor knows.
     pub holder: Option<Holder>,
+    /// The recovery keeps at least this. The log may still grow: a holder goes on appending writes that cannot commit.
     pub(crate) last: Option<LogId>,
 }
 
 impl fmt::Display for RecoveryPlan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let nodes = self.abandoned.iter().map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ");
-        let index = self.last.map_or(0, |last| last.index());
-        writeln!(f, "Volume {} will continue from this copy alone, as of its entry {index}.", self.volume)?;
+        writeln!(f, "Volume {} will continue from this copy alone.", self.volume)?;
         writeln!(f, "The copies on {nodes} are given up, and can never rejoin.")?;
 
         match &self.holder {

@@ -559,3 +559,18 @@ fn a_recovery_says_what_may_be_lost_and_needs_a_lost_quorum() {
         refusal(recover().await);
     });
 }
+
+#[test]
+fn a_recovery_is_not_refused_because_the_survivor_has_gained_writes() {
+    scenario(|scene| async move {
+        scene.world.isolate(0);
+        let plan = scene.world.on(0, |replica| async move { replica.plan_recovery().await }).await.unwrap();
+
+        scene.world.heal();
+        scene.write(3, 7).await.unwrap();
+        scene.world.isolate(0);
+
+        let recovered = scene.world.on_host(0, |host| async move { host.recover(&plan).await }).await.unwrap();
+        assert_ne!(recovered.id().lineage, scene.copies[0].lineage);
+    });
+}
