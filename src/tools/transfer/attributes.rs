@@ -58,8 +58,8 @@ impl Attributes {
             let mut value = vec![0_u8; MAX_XATTR_BYTES];
             match rustix::fs::lgetxattr(location, &name[..], &mut value[..]) {
                 Ok(length) => drop(xattrs.insert(name, value[..length].to_vec())),
-                // It was removed after it had been listed.
-                Err(Errno::NODATA) => {}
+                // It was removed after it had been listed, or a link, which can have no ACL, has replaced the file.
+                Err(Errno::NODATA | Errno::NOTSUP) => {}
                 Err(error) => return Err(error.into()),
             }
         }

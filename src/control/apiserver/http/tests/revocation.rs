@@ -71,10 +71,7 @@ async fn an_upgraded_connection_fails_when_its_node_is_revoked() {
     let server = start_server().await;
     let certificate = server.ca.sign("system:node:n1", "system:nodes", &[]);
     let stream = server.connect(Some(certificate), b"http/1.1").await;
-    let url = format!(
-        "wss://{}/api/v1/services?watch=1&sendInitialEvents=false&resourceVersionMatch=NotOlderThan",
-        server.address
-    );
+    let url = format!("wss://{}/api/v1/pods?watch=1&fieldSelector=spec.nodeName%3Dn1", server.address);
     let (mut socket, _) = tokio_tungstenite::client_async(url, stream).await.unwrap();
 
     put(&**server.api.store(), REVOCATIONS, "node.n1", json!({ "issuedUntil": 1_700_000_000_000_i64 })).await;
