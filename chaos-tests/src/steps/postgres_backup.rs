@@ -262,15 +262,16 @@ fn interrupt_backups(c: &Cluster, writer: &Writer, store: &mut SeaweedFs) -> Res
     Ok(rows)
 }
 
-/// Without the store, the second pass goes on for as long as restic retries. The pod must thaw while its agent is dead.
+/// A store that hangs keeps the second pass, and so the freeze, from ending. The pod must thaw while its agent is dead.
 fn kill_agent_in_freeze(c: &Cluster, writer: &Writer, store: &mut SeaweedFs) -> Result<()> {
     writer.wait_for_progress(c)?;
     let without_agent = back_up_with(c, || {
-        store.kill();
+        store.pause()?;
         writer.wait_for_stall(c)?;
 
         c.kill_process(NODE)?;
         writer.wait_for_progress(c)?;
+        store.kill();
         c.host("start", NODE)
     })?;
 

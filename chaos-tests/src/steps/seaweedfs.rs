@@ -2,6 +2,8 @@
 
 use crate::cluster::{Cluster, CommandOutput};
 use anyhow::{Context, Result, ensure};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use raftsman_s3_mock::{ACCESS_KEY, BUCKET, SECRET_KEY};
 use serde_json::json;
 use std::ffi::{OsStr, OsString};
@@ -57,6 +59,11 @@ impl SeaweedFs {
         // It may have exited already.
         let _ = self.server.kill();
         let _ = self.server.wait();
+    }
+
+    /// Makes every request hang, until the server is killed.
+    pub fn pause(&self) -> Result<()> {
+        Ok(kill(Pid::from_raw(self.server.id().try_into()?), Signal::SIGSTOP)?)
     }
 
     /// Gives a killed server the address of its host in a cluster that was created anew.
