@@ -278,11 +278,11 @@ impl World {
                     group.membership += 1;
                 }
             }
-            Operation::Revoke { epoch, .. } => {
-                if *epoch == group.epoch || (group.holder.is_none() && *epoch == group.epoch + 1) {
-                    group.epoch = *epoch;
-                    group.holder = None;
-                }
+            Operation::Revoke { epoch, .. }
+                if *epoch == group.epoch || (group.holder.is_none() && *epoch == group.epoch + 1) =>
+            {
+                group.epoch = *epoch;
+                group.holder = None;
             }
             _ => {}
         }
