@@ -29,5 +29,5 @@ expect_no_lost_row() {
 
   rows=$(in_pod writer-0 "head -n $(tail -n 1 <<<"$acknowledged") /data/rows")
   [ "$rows" = "$(seq "$(tail -n 1 <<<"$acknowledged")")" ] || fail "the volume lacks an acknowledged row"
-  expect_no_match "the kernel's log" "$(guest dmesg)" 'I/O error|EXT4-fs error'
+  expect_no_match "the kernel's log" "$(guest journalctl --dmesg --no-pager)" 'I/O error|EXT4-fs error'
 }

@@ -28,7 +28,7 @@ spec:
         - |
           trap exit TERM
           head -c 4194304 /dev/urandom >/chunk
-          while for _ in $(seq 32); do cat /chunk; done 1<>/data/bulk; do :; done &
+          { while for _ in $(seq 32); do cat /chunk; done 1<>/data/bulk; do :; done; kill 1; } &
 
           touch /data/rows
           row=$(wc -l </data/rows)
