@@ -148,6 +148,7 @@ async fn list_and_watch(
             event = events.next() => event.context("the watcher has ended")?,
             () = watch_ended.notified() => {
                 if quota.needs_list(source.id()) {
+                    tokio::time::sleep(RETRY_DELAY).await;
                     return Ok(());
                 }
                 continue;
