@@ -19,8 +19,8 @@ use crate::machines::Machines;
 use facts::Facts;
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
 use raftsman_api::replicated::{
-    CLASS, CopyReport, DRIVER, FIRST_LEVEL, HealthState, Operation, RECORD_ANNOTATION, RECOVERY_ANNOTATION,
-    REPORTS_ANNOTATION, Record, claim_names, group_name, storage_bytes,
+    CLASS, COPIES, CopyReport, DRIVER, FIRST_LEVEL, HealthState, Operation, RECORD_ANNOTATION, RECOVERY_ANNOTATION,
+    REPORTS_ANNOTATION, Record, RecoveryRequest, claim_names, group_name, storage_bytes,
 };
 use raftsman_api::volumes::{DeleteOrder, POD_CLAIM_INDEX, VOLUME_CLAIM_INDEX, VOLUME_NODE_INDEX, is_bound_to};
 use raftsman_apimachinery::quantity::Quantity;
@@ -186,7 +186,12 @@ fn patch(volume: &PersistentVolume, previous: &Record, record: &Record, facts: &
 
     // A request is for one lineage, and one that came with a backup may have been withdrawn since.
     let is_restored = previous.cluster_epoch != record.cluster_epoch;
-    if facts.recovery.as_ref().is_some_and(|request| is_restored || Some(request.lineage) != record.lineage) {
+    // The node repeats an order that it has refused, and would carry it out unattended when it is next cut off.
+    let has_quorum = record.nodes.values().filter(|placement| placement.is_healthy).count() > COPIES / 2;
+    let is_void = |request: &RecoveryRequest| {
+        is_restored || Some(request.lineage) != record.lineage || (has_quorum && request.accepted_plan.is_some())
+    };
+    if facts.recovery.as_ref().is_some_and(is_void) {
         patch["metadata"]["annotations"][RECOVERY_ANNOTATION] = Value::Null;
     }
 

@@ -9,7 +9,7 @@ use crate::masters::ClusterChoice;
 use crate::volume::api::{self, Kind, Write};
 use anyhow::{Context, bail, ensure};
 use clap::Args;
-use raftsman_api::replicated::{RECOVERY_ANNOTATION, RecoveryRequest};
+use raftsman_api::replicated::{COPIES, RECOVERY_ANNOTATION, RecoveryRequest};
 use raftsman_apimachinery::meta;
 use raftsman_client::connect::{ClientError, Cluster};
 use raftsman_client::duration_flags::parse_timeout;
@@ -119,6 +119,10 @@ impl Recovery<'_> {
         let result = self.wait_for(|volume| match volume.result_of(node, &operation) {
             _ if volume.record.lineage.is_some_and(|current| current != *lineage) => Some(Ok(())),
             Some(Err(reason)) => Some(Err(reason.clone())),
+            // The masters then withdraw the order.
+            _ if volume.record.nodes.values().filter(|placement| placement.is_healthy).count() > COPIES / 2 => {
+                Some(Err("a majority of the copies is healthy, so the volume needs no recovery".to_owned()))
+            }
             _ => None,
         });
 

@@ -233,6 +233,26 @@ fn a_volume_without_a_record_never_creates_copies() {
 }
 
 #[test]
+fn an_order_to_recover_ends_when_the_quorum_returns() {
+    let mut fixture = Fixture::with_bound_claim();
+    fixture.set_reports(|member| CopyReport {
+        state: CopyState::Running(CopyId { lineage: LINEAGE, member }),
+        ..CopyReport::default()
+    });
+
+    let accepted_plan = Some("plan".to_owned());
+    let order = RecoveryRequest { id: "1".to_owned(), node: "n1".to_owned(), lineage: LINEAGE, accepted_plan };
+    fixture.cluster.edit(&Fixture::volume_key(), |volume| {
+        volume["metadata"]["annotations"][RECOVERY_ANNOTATION] = json!(order).to_string().into();
+    });
+    fixture.settle();
+    assert_eq!(fixture.record().task.map(|task| task.operation), Some(order.operation()));
+
+    fixture.report_group(0, None);
+    assert_ne!(fixture.record().task.map(|task| task.operation), Some(order.operation()));
+}
+
+#[test]
 fn a_node_that_claims_to_have_an_orphan_cannot_release_an_attachment() {
     let mut fixture = Fixture::new(FIRST_LEVEL, &["a", "b", "c", "a"]);
     fixture.add_claim(|_| {});
