@@ -3,7 +3,7 @@
 #
 #   shell         ShellCheck
 #   Python        ruff; mypy, except on tests
-#   TypeScript    eslint and tsc; skipped without npm and Node.js 20 or later
+#   TypeScript    eslint and tsc; skipped without npm and Node.js 26 or later
 #
 # It also checks that debug assertions are on in the crates that need them.
 #
@@ -56,8 +56,8 @@ lint_python() {
 
 lint_typescript() {
   local tools=scripts/lint/node_modules file in_dashboard='' standalone=()
-  if ! command -v npm >/dev/null || ! node --eval 'process.exit(Number(process.versions.node.split(".")[0]) >= 20 ? 0 : 1)'; then
-    echo "Skipping eslint and tsc: they require npm and Node.js 20 or later."
+  if ! command -v npm >/dev/null || ! node --eval 'process.exit(Number(process.versions.node.split(".")[0]) >= 26 ? 0 : 1)'; then
+    echo "Skipping eslint and tsc: they require npm and Node.js 26 or later."
     return
   fi
   npm ci --prefix scripts/lint --no-audit --no-fund --loglevel=error

@@ -5,8 +5,8 @@ set -euo pipefail
 # shellcheck source=common.sh
 . scripts/test/common.sh
 
-if command -v npm >/dev/null && node --eval 'process.exit(Number(process.versions.node.split(".")[0]) >= 20 ? 0 : 1)'; then
+if command -v npm >/dev/null && node --eval 'process.exit(Number(process.versions.node.split(".")[0]) >= 26 ? 0 : 1)'; then
   check dashboard scripts/dashboard.sh
 else
-  skip "dashboard: npm and Node.js 20 or later are required"
+  skip "dashboard: npm and Node.js 26 or later are required"
 fi

@@ -1,5 +1,5 @@
 import { defineConfig } from 'vitest/config';
-import { licences } from './licences';
+import { licences } from './licences.ts';
 
 // `npm run dev` shows the sources beside a running cluster: `kubectl proxy` speaks to it as you.
 const cluster = process.env.CLUSTER ?? 'http://127.0.0.1:8001';
@@ -8,7 +8,7 @@ const paths = ['/api', '/apis', '/openapi', '/raftsman', '/readyz', '/version'];
 export default defineConfig({
   // Where a master serves what is built.
   base: '/dashboard/',
-  esbuild: { jsx: 'automatic', jsxImportSource: 'preact', legalComments: 'none' },
+  oxc: { jsx: { runtime: 'automatic', importSource: 'preact' } },
   plugins: [licences()],
   build: {
     outDir: '../built',
@@ -17,8 +17,14 @@ export default defineConfig({
     assetsInlineLimit: 0,
     target: 'es2022',
     modulePreload: { polyfill: false },
-    rollupOptions: {
-      output: { entryFileNames: 'page-[hash].js', chunkFileNames: '[name]-[hash].js', assetFileNames: '[name]-[hash][extname]' },
+    rolldownOptions: {
+      output: {
+        entryFileNames: 'page-[hash].js',
+        chunkFileNames: '[name]-[hash].js',
+        assetFileNames: '[name]-[hash][extname]',
+        // The licences are in a file of their own.
+        comments: false,
+      },
     },
   },
   server: { proxy: Object.fromEntries(paths.map((path) => [path, { target: cluster, ws: true }])) },
