@@ -90,7 +90,7 @@ impl Inotify {
 
     /// Discards pending events without parsing them. Fails with `WouldBlock` if there are none.
     pub fn drain(&self) -> io::Result<()> {
-        nix::unistd::read(self.as_raw_fd(), &mut [0; READ_BYTES])?;
+        nix::unistd::read(&self.0, &mut [0; READ_BYTES])?;
         Ok(())
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Mirrors Kubernetes' pkg/volume/util/subpath/subpath_linux.go.
 
-use nix::fcntl::OFlag;
+use nix::fcntl::{AT_FDCWD, OFlag};
 use nix::sys::stat::{FchmodatFlags, Mode, SFlag, fchmodat, fstat, mkdirat};
 use raftsman_sys as sys;
 use std::fs::{self, File};
@@ -18,7 +18,7 @@ use std::path::{Component, Path, PathBuf};
 /// The path escapes `root` or passes through a file or a dangling symlink, or a system call fails.
 pub fn mount_subpath(root: &Path, subpath: &Path, target: &Path) -> io::Result<()> {
     let opened = open_subpath(root, subpath)?;
-    let kind = SFlag::from_bits_truncate(fstat(opened.as_raw_fd())?.st_mode) & SFlag::S_IFMT;
+    let kind = SFlag::from_bits_truncate(fstat(&opened)?.st_mode) & SFlag::S_IFMT;
     sys::detach(target)?;
     if let Some(parent) = target.parent() {
         fs::create_dir_all(parent)?;
@@ -61,7 +61,7 @@ fn create_mount_point(target: &Path, is_dir: bool) -> io::Result<()> {
 
 pub(crate) fn open_subpath(root: &Path, subpath: &Path) -> io::Result<OwnedFd> {
     let base: OwnedFd = open_path_fd(root)?;
-    let mode = Mode::from_bits_truncate(fstat(base.as_raw_fd())?.st_mode);
+    let mode = Mode::from_bits_truncate(fstat(&base)?.st_mode);
 
     let mut current = PathBuf::new();
     let mut parent: Option<OwnedFd> = None;
@@ -94,7 +94,7 @@ pub(crate) fn open_path_fd(root: &Path) -> io::Result<OwnedFd> {
 
 /// Creates one directory. Dangling symlinks are not followed, so nothing is created outside the volume.
 fn create_dir_at(parent: &OwnedFd, name: &Path, mode: Mode) -> io::Result<()> {
-    match mkdirat(Some(parent.as_raw_fd()), name, mode) {
+    match mkdirat(parent, name, mode) {
         Ok(()) => {}
         // Created concurrently.
         Err(nix::Error::EEXIST) => return Ok(()),
@@ -103,7 +103,7 @@ fn create_dir_at(parent: &OwnedFd, name: &Path, mode: Mode) -> io::Result<()> {
     // Restore the bits that the umask removed. Use the descriptor, because the name may have been replaced.
     let created = sys::open_beneath(parent, name, libc::O_PATH | libc::O_NOFOLLOW | libc::O_DIRECTORY)?;
     let path = format!("/proc/self/fd/{}", created.as_raw_fd());
-    fchmodat(None, path.as_str(), mode, FchmodatFlags::FollowSymlink)?;
+    fchmodat(AT_FDCWD, path.as_str(), mode, FchmodatFlags::FollowSymlink)?;
     Ok(())
 }
 

@@ -6,7 +6,6 @@ use nix::sys::statvfs::statvfs;
 use raftsman_sys as sys;
 use std::fs::{self, File};
 use std::io;
-use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -48,7 +47,7 @@ pub fn fill(mount_point: &Path) -> io::Result<File> {
     let mut offset = 0;
     let mut step = 1 << 30;
     while step >= 1024 {
-        match fallocate(ballast.as_raw_fd(), FallocateFlags::empty(), offset, step) {
+        match fallocate(&ballast, FallocateFlags::empty(), offset, step) {
             Ok(()) => offset += step,
             Err(Errno::ENOSPC) => step /= 2,
             Err(error) => return Err(error.into()),
@@ -74,7 +73,7 @@ fn allocate(image: &Path) -> io::Result<()> {
     let file = File::options().write(true).open(image)?;
     let length = i64::try_from(file.metadata()?.len()).map_err(io::Error::other)?;
 
-    fallocate(file.as_raw_fd(), FallocateFlags::empty(), 0, length)
+    fallocate(&file, FallocateFlags::empty(), 0, length)
         .map_err(|error| io::Error::other(format!("failed to reserve space for the fault disk: {error}")))?;
     file.sync_all()
 }

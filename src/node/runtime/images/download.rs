@@ -1,5 +1,6 @@
 //! Resumable blob downloads from peers and registries.
 
+use crate::images::hashing::hash_stream;
 use crate::images::layout::{Layout, digest_hex};
 use crate::images::model::Descriptor;
 use crate::images::registry::{self, ProtocolError, RegistryError, Session};
@@ -58,9 +59,7 @@ impl PartialBlob {
                 continue;
             }
 
-            let mut hash = Sha256::new();
-            let written =
-                File::open(&path).and_then(|mut file| io::copy(&mut file, &mut hash)).map_err(io_error(&context))?;
+            let (hash, written) = File::open(&path).and_then(hash_stream).map_err(io_error(&context))?;
             file.seek(SeekFrom::Start(written)).map_err(io_error(&context))?;
 
             let mut partial = Self { file, path, hash, written, size };

@@ -1,6 +1,7 @@
 //! On-disk layout of the image store, and its low-level reads and writes.
 
 use crate::images::fingerprint::Fingerprint;
+use crate::images::hashing::hash_stream;
 use crate::images::io_error;
 use crate::images::model::{Config, Manifest};
 use crate::interface::RuntimeError;
@@ -167,9 +168,7 @@ impl Layout {
     pub(crate) fn remove_if_corrupt(&self, digest: &str) -> Result<bool, RuntimeError> {
         let hex = digest_hex(digest)?;
         let context = format!("image blob {digest}");
-        let mut hash = Sha256::new();
-        let mut file = File::open(self.blob(hex)).map_err(io_error(&context))?;
-        io::copy(&mut file, &mut hash).map_err(io_error(&context))?;
+        let (hash, _) = File::open(self.blob(hex)).and_then(hash_stream).map_err(io_error(&context))?;
         let damaged = crate::hex::encode(&hash.finalize()) != hex;
         if damaged {
             fs::remove_file(self.blob(hex)).map_err(io_error(&context))?;

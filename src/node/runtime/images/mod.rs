@@ -10,6 +10,7 @@ mod download;
 mod fingerprint;
 mod gc;
 mod gc_policy;
+mod hashing;
 mod layout;
 pub(crate) mod merged;
 mod model;

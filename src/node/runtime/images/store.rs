@@ -3,6 +3,7 @@
 use crate::images::archive::Unpack;
 use crate::images::disk_share::DiskShare;
 use crate::images::fingerprint::Fingerprint;
+use crate::images::hashing::HashingReader;
 use crate::images::layout::{Layout, RefRecord, digest_hex, layer_name};
 use crate::images::model::Manifest;
 use crate::images::registry::ProviderCache;
@@ -308,19 +309,6 @@ pub(crate) fn decompressed(mut file: impl Read + Send + 'static) -> io::Result<B
             Ok(Box::new(BufReader::with_capacity(128 * 1024, ZstdReader::new(file))))
         }
         _ => Ok(Box::new(file)),
-    }
-}
-
-struct HashingReader<R> {
-    inner: R,
-    hash: Sha256,
-}
-
-impl<R: Read> Read for HashingReader<R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let read = self.inner.read(buffer)?;
-        self.hash.update(&buffer[..read]);
-        Ok(read)
     }
 }
 

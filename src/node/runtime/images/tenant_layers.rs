@@ -5,6 +5,7 @@
 
 use crate::images::disk_share::DiskShare;
 use crate::images::download::{BlobSource, Download, download, pull_error};
+use crate::images::hashing::hash_stream;
 use crate::images::io_error;
 use crate::images::layout::{Layout, digest_hex};
 use crate::images::model::{Descriptor, Manifest};
@@ -14,7 +15,6 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io;
 
 const TAR_BLOCK_BYTES: u64 = 512;
 
@@ -89,9 +89,8 @@ fn verify_diff_id(layout: &Layout, id: &LayerId) -> Result<(), RuntimeError> {
     // The next attempt then downloads a damaged blob again.
     layout.remove_if_corrupt(&id.digest)?;
 
-    let mut hash = Sha256::new();
     let content = File::open(layout.blob(digest_hex(&id.digest)?)).and_then(decompressed);
-    let length = content.and_then(|mut content| io::copy(&mut content, &mut hash)).map_err(io_error(&id.digest))?;
+    let (hash, length) = content.and_then(hash_stream).map_err(io_error(&id.digest))?;
 
     // An upper layer is stored under the hash of two digests, and that short text must not pass as a layer.
     if (1..TAR_BLOCK_BYTES).contains(&length) {

@@ -25,9 +25,8 @@ impl FdStream {
     /// Takes ownership of a descriptor. Must be called within a Tokio runtime.
     pub(crate) fn new(fd: OwnedFd) -> io::Result<Self> {
         use nix::fcntl::{FcntlArg, OFlag, fcntl};
-        use std::os::fd::AsRawFd as _;
-        let flags = OFlag::from_bits_truncate(fcntl(fd.as_raw_fd(), FcntlArg::F_GETFL)?);
-        fcntl(fd.as_raw_fd(), FcntlArg::F_SETFL(flags | OFlag::O_NONBLOCK))?;
+        let flags = OFlag::from_bits_truncate(fcntl(&fd, FcntlArg::F_GETFL)?);
+        fcntl(&fd, FcntlArg::F_SETFL(flags | OFlag::O_NONBLOCK))?;
         Ok(Self(sys::register(File::from(fd), Interest::READABLE | Interest::WRITABLE)?))
     }
 

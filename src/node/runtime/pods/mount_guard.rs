@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 /// Relative to the container's directory.
 const SOURCE: &str = "mount-guard";
 const DESTINATION: &str = "/dev/.mount-guard";
-/// The only text that libcontainer reports for a failed mount.
+/// Part of libcontainer's error for every failed mount.
 const MOUNT_FAILURE: &str = "failed to prepare rootfs";
 
 #[derive(Debug)]

@@ -68,17 +68,23 @@ pub(crate) fn image_volumes(
             return Err(io::Error::other(format!("the image's volume {declared:?} links to a name that is not UTF-8")));
         }
 
+        // These have their own mounts. libcontainer would create no devices after a bind mount at `/dev`, and rejects one at
+        // `/` or in `/proc`.
+        if target == Path::new("/") || target == Path::new("/dev") || target.starts_with("/proc") {
+            continue;
+        }
+
         let relative = target.strip_prefix("/").unwrap_or(&target);
         match file {
             Some((_, metadata)) if metadata.is_dir() => {
                 present.push(ImageVolume { source: root.join(relative), target })
             }
-            None if target.parent().is_some() => {
+            None => {
                 let source = container.join(EMPTY_VOLUMES).join(absent.len().to_string());
                 fs::create_dir_all(&source)?;
                 absent.push(ImageVolume { source, target });
             }
-            _ => {}
+            Some(_) => {}
         }
     }
 
@@ -129,6 +135,18 @@ mod tests {
     use super::*;
     use std::ffi::OsStr;
     use std::os::unix::ffi::OsStrExt as _;
+
+    #[test]
+    fn skips_image_volumes_that_libcontainer_cannot_mount() {
+        let dir = tempfile::tempdir().unwrap();
+        let volumes = ["/", "/dev", "/proc", "/proc/sys", "/data"].map(str::to_owned).into();
+        let image = ImageConfig { volumes, ..ImageConfig::default() };
+
+        let mounted = image_volumes(&image, &[dir.path().to_owned()], dir.path(), dir.path()).unwrap();
+
+        let targets: Vec<&Path> = mounted.iter().map(|volume| volume.target.as_path()).collect();
+        assert_eq!(targets, [Path::new("/data")]);
+    }
 
     #[test]
     fn rejects_image_volume_with_non_utf8_path() {

@@ -7,7 +7,7 @@ use crate::supervisor::log::Stream;
 use nix::fcntl::{FcntlArg, fcntl};
 use std::fs::File;
 use std::io::{self, Read, Write};
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::OwnedFd;
 
 /// Backpressure: above this many buffered bytes, the container's output is not read.
 const HIGH_WATER: usize = 256 << 10;
@@ -40,10 +40,9 @@ impl Sink {
             return Ok(());
         }
 
-        let pipe = self.file.as_raw_fd();
-        let capacity = fcntl(pipe, FcntlArg::F_GETPIPE_SZ)?;
+        let capacity = fcntl(&self.file, FcntlArg::F_GETPIPE_SZ)?;
         let pending = i32::try_from(self.pending.len()).map_err(io::Error::other)?;
-        fcntl(pipe, FcntlArg::F_SETPIPE_SZ(capacity.saturating_add(pending)))?;
+        fcntl(&self.file, FcntlArg::F_SETPIPE_SZ(capacity.saturating_add(pending)))?;
 
         match self.file.write_all(&self.pending) {
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),

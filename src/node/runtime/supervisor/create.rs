@@ -16,7 +16,7 @@ use raftsman_util::error::error_chain;
 use std::collections::HashSet;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read};
-use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
+use std::os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd, RawFd};
 use std::os::unix::net::UnixListener;
 use std::path::Path;
 use std::time::SystemTime;
@@ -120,6 +120,7 @@ fn run(
     let executor = PodExecutor { is_init: true, ..executor };
 
     keyring::join_new_session()?;
+    make_undumpable()?;
 
     let [stdin, stdout, stderr] = stdio;
     let built = ContainerBuilder::new(start.id.clone(), SyscallType::default())
@@ -135,7 +136,8 @@ fn run(
         .build();
     drop(report);
 
-    let mut created = built.map_err(|error| start_failure(&error))?;
+    // A terminal arrives on the console socket instead.
+    let (mut created, _terminal) = built.map_err(|error| start_failure(&error))?;
     let pid = created.pid().map(|pid| pid.as_raw()).ok_or_else(|| io::Error::other("the container has no process"))?;
     let start_time =
         sys::start_time(pid).ok_or_else(|| io::Error::other("the container's process exited immediately"))?;
@@ -189,6 +191,12 @@ fn finish_setup(pid: i32, start: &StartContainer, users: Option<&UserNamespace>)
     }
 
     Ok(())
+}
+
+/// Keeps containers from reaching the supervisor's descriptors and binary through `/proc`, also those of its forks before
+/// their execve. libcontainer does this only if the spec joins a namespace by path, which is not so in the host's PID namespace.
+pub(crate) fn make_undumpable() -> io::Result<()> {
+    Ok(nix::sys::prctl::set_dumpable(false)?)
 }
 
 fn new_input(fd: OwnedFd) -> io::Result<Input> {
@@ -250,10 +258,10 @@ pub(crate) fn take_terminal(listener: &UnixListener) -> io::Result<OwnedFd> {
     Ok(master)
 }
 
-pub(crate) fn set_nonblocking(fd: &impl AsRawFd) -> io::Result<()> {
+pub(crate) fn set_nonblocking(fd: &impl AsFd) -> io::Result<()> {
     use nix::fcntl::{FcntlArg, OFlag, fcntl};
-    let flags = OFlag::from_bits_truncate(fcntl(fd.as_raw_fd(), FcntlArg::F_GETFL)?);
-    fcntl(fd.as_raw_fd(), FcntlArg::F_SETFL(flags | OFlag::O_NONBLOCK))?;
+    let flags = OFlag::from_bits_truncate(fcntl(fd, FcntlArg::F_GETFL)?);
+    fcntl(fd, FcntlArg::F_SETFL(flags | OFlag::O_NONBLOCK))?;
     Ok(())
 }
 

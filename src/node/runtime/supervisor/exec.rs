@@ -2,7 +2,8 @@
 
 use crate::supervisor::container::{Container, RUNTIME_STATE};
 use crate::supervisor::create::{
-    close_leaked_fds, dev_null, new_executor, open_descriptors, read_failure, report_pipe, start_failure, take_terminal,
+    close_leaked_fds, dev_null, make_undumpable, new_executor, open_descriptors, read_failure, report_pipe,
+    start_failure, take_terminal,
 };
 use crate::supervisor::executor::{PodExecutor, StartFailure, StreamOwner, UserNamespaceFds};
 use crate::supervisor::protocol::StartExec;
@@ -10,12 +11,18 @@ use crate::supervisor::userns::UserNamespace;
 use crate::supervisor::{keyring, stage};
 use libcontainer::container::builder::ContainerBuilder;
 use libcontainer::syscall::syscall::SyscallType;
-use nix::sys::memfd::{MemFdCreateFlag, memfd_create};
+use nix::sys::memfd::{MFdFlags, memfd_create};
 use raftsman_sys as sys;
 use std::fs;
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::Path;
+
+/// The sub-cgroup that stands for the container's own.
+///
+/// Without a sub-cgroup, libcontainer looks for one itself, through a procfs descriptor that it then keeps in a static.
+/// Every later container would inherit that descriptor, and [`close_leaked_fds`] would close it behind its owner's back.
+const CONTAINER_CGROUP: &str = "/";
 
 pub(crate) struct ExecProcess {
     /// A child of this process.
@@ -80,13 +87,14 @@ fn run(
     }
 
     // In memory, so that probes and `preStop` hooks run on a full disk.
-    let process = fs::File::from(memfd_create(c"exec", MemFdCreateFlag::MFD_CLOEXEC).map_err(io::Error::from)?);
+    let process = fs::File::from(memfd_create(c"exec", MFdFlags::MFD_CLOEXEC).map_err(io::Error::from)?);
     serde_json::to_writer(&process, &request.process).map_err(io::Error::from)?;
 
     keyring::join_new_session()?;
+    make_undumpable()?;
 
     let [stdin, stdout, stderr] = streams.map(|stream| stream.map_or_else(dev_null, Ok));
-    let pid = ContainerBuilder::new(request.id.clone(), SyscallType::default())
+    let built = ContainerBuilder::new(request.id.clone(), SyscallType::default())
         .with_executor(executor)
         .with_root_path(pod.join(RUNTIME_STATE))
         .map_err(|error| start_failure(&error))?
@@ -96,7 +104,7 @@ fn run(
         .with_stderr(stderr?)
         .as_tenant()
         .with_detach(true)
-        .with_sub_cgroup(init_sub_cgroup(container))
+        .with_sub_cgroup(Some(init_sub_cgroup(container).unwrap_or_else(|| CONTAINER_CGROUP.to_owned())))
         .with_process(Some(sys::proc_fd_path(&process)))
         .build();
     drop(report);
@@ -105,10 +113,11 @@ fn run(
         return Err(failure);
     }
 
-    let pid = pid.map_err(|error| start_failure(&error))?.as_raw();
+    // A terminal arrives on the console socket instead.
+    let (pid, _terminal) = built.map_err(|error| start_failure(&error))?;
     let terminal = listener.map(|listener| take_terminal(&listener)).transpose()?;
     let _ = fs::remove_file(&console);
-    Ok(ExecProcess { pid, terminal })
+    Ok(ExecProcess { pid: pid.as_raw(), terminal })
 }
 
 /// On cgroup v2, a cgroup that gives controllers to its children can have no processes. That is the container's own if it

@@ -23,8 +23,9 @@ use std::os::fd::{AsRawFd, RawFd};
 use std::path::Path;
 
 const DEV: &str = "/dev";
-/// Staging path for a volume that is to be mounted at `/dev`. libcontainer creates symlinks and devices in `/dev`,
-/// replacing existing entries, so the volume is moved there afterwards.
+/// Staging path for a volume that is to be mounted at `/dev`, and is moved there after libcontainer's own setup. That opens
+/// `/dev/null` and `/dev/ptmx` and mounts on `/dev/console`. In a supervisor of the previous release, it also replaces
+/// entries of `/dev`.
 pub(crate) const LATE_DEV: &str = "/.host-dev";
 
 /// Why a process failed to start.
@@ -117,8 +118,9 @@ impl PodExecutor {
             return StartFailure::new(format!("failed to make the cgroups read-only: {error}"));
         }
 
-        let propagation = if self.is_init { apply_mount_propagation(spec) } else { Ok(()) };
-        if let Err(error) = propagation {
+        if self.is_init
+            && let Err(error) = move_late_dev(mounts)
+        {
             return StartFailure::new(format!("mount the host's devices at {DEV}: {error}"));
         }
         if let Err(failure) = self.prepare(process.no_new_privileges() == Some(true)) {
@@ -184,37 +186,22 @@ fn set_oom_score_adj(proc: &impl AsRawFd, value: i32) -> io::Result<()> {
     fs::File::from(file).write_all(value.to_string().as_bytes())
 }
 
-/// Sets the propagation of each bind mount, because libcontainer leaves all of them receiving the host's mounts. A
-/// mount whose propagation cannot be changed is left as it is.
-fn apply_mount_propagation(spec: &Spec) -> io::Result<()> {
+/// Moves the volume at [`LATE_DEV`], if there is one, to `/dev`. Its mounts keep their propagation.
+fn move_late_dev(mounts: &[Mount]) -> io::Result<()> {
     const NONE: Option<&str> = None;
-    let has = |bind: &Mount, option: &str| bind.options().iter().flatten().any(|existing| existing == option);
-    let binds = || spec.mounts().iter().flatten().filter(|mount| mount.typ().as_deref() == Some("bind"));
 
-    for bind in binds() {
-        let mut mount_point = bind.destination().as_path();
-        if mount_point == Path::new(LATE_DEV) {
-            mount(Some(mount_point), DEV, NONE, MsFlags::MS_BIND | MsFlags::MS_REC, NONE)?;
-            // While it is shared, unmounting it would also unmount the host's /dev/pts and /dev/shm.
-            mount(NONE, mount_point, NONE, MsFlags::MS_PRIVATE | MsFlags::MS_REC, NONE)?;
-            umount2(mount_point, MntFlags::MNT_DETACH)?;
-            // Fails if the root is read-only.
-            let _ = fs::remove_dir(mount_point);
-            mount_point = Path::new(DEV);
-        }
-
-        let flag = match (has(bind, "rprivate"), has(bind, "rslave")) {
-            (true, _) => MsFlags::MS_PRIVATE,
-            (false, true) => MsFlags::MS_SLAVE,
-            (false, false) => continue,
-        };
-
-        // Propagation cannot be restored once cut off, so do not recurse into a nested volume that needs more of it.
-        let needs_more = |inner: &Mount| has(inner, "rshared") || flag == MsFlags::MS_PRIVATE && has(inner, "rslave");
-        let non_recursive =
-            binds().any(|inner| inner.destination().starts_with(bind.destination()) && needs_more(inner));
-        let _ = mount(NONE, mount_point, NONE, if non_recursive { flag } else { flag | MsFlags::MS_REC }, NONE);
+    let is_late_dev =
+        |mount: &Mount| mount.typ().as_deref() == Some("bind") && mount.destination() == Path::new(LATE_DEV);
+    if !mounts.iter().any(is_late_dev) {
+        return Ok(());
     }
+
+    mount(Some(LATE_DEV), DEV, NONE, MsFlags::MS_BIND | MsFlags::MS_REC, NONE)?;
+    // While it is shared, unmounting it would also unmount the host's /dev/pts and /dev/shm.
+    mount(NONE, LATE_DEV, NONE, MsFlags::MS_PRIVATE | MsFlags::MS_REC, NONE)?;
+    umount2(LATE_DEV, MntFlags::MNT_DETACH)?;
+    // Fails if the root is read-only.
+    let _ = fs::remove_dir(LATE_DEV);
 
     Ok(())
 }

@@ -58,8 +58,8 @@ pub(crate) fn spawn(
 /// until EOF, and a container's streams stay open as long as any process holds them.
 pub(super) fn detach_from_supervisor(kept: Option<&PidFd>, name: &CStr) {
     if let Ok(null) = File::options().read(true).write(true).open("/dev/null") {
-        let _ = nix::unistd::dup2(null.as_raw_fd(), 0);
-        let _ = nix::unistd::dup2(null.as_raw_fd(), 1);
+        let _ = nix::unistd::dup2_stdin(&null);
+        let _ = nix::unistd::dup2_stdout(&null);
     }
     let kept = kept.and_then(|kept| libc::c_uint::try_from(kept.as_raw_fd()).ok()).unwrap_or(2);
     // SAFETY: closes descriptors that this process does not use; the name ends in NUL.

@@ -106,7 +106,7 @@ pub(crate) fn report(line: &str) {
     let _ = out.flush();
     // The agent reads until EOF, so close the pipe by redirecting stdout.
     if let Ok(null) = std::fs::OpenOptions::new().write(true).open("/dev/null") {
-        let _ = nix::unistd::dup2(std::os::fd::AsRawFd::as_raw_fd(&null), 1);
+        let _ = nix::unistd::dup2_stdout(&null);
     }
 }
 

@@ -9,12 +9,12 @@ use super::log_error;
 use nix::fcntl::OFlag;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::wait::waitpid;
-use nix::unistd::{ForkResult, dup2, fork, pipe2};
+use nix::unistd::{ForkResult, dup2_stderr, dup2_stdin, dup2_stdout, fork, pipe2};
 use raftsman_sys as sys;
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, Read, Stdin, Write};
-use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
@@ -94,11 +94,9 @@ fn supervise(directory: &Path, streams: Vec<OwnedFd>) -> i32 {
     let Some(path) = directory.to_str() else { return 1 };
 
     let redirected = (|| -> io::Result<()> {
-        let null = File::open("/dev/null")?;
-        dup2(null.as_raw_fd(), 0)?;
-        for (target_fd, stream) in (1..).zip(&streams) {
-            dup2(stream.as_raw_fd(), target_fd)?;
-        }
+        dup2_stdin(File::open("/dev/null")?)?;
+        streams.first().map(dup2_stdout).transpose()?;
+        streams.get(1).map(dup2_stderr).transpose()?;
         Ok(())
     })();
     drop(streams);

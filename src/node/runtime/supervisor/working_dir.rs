@@ -7,7 +7,7 @@ use raftsman_sys as sys;
 use std::ffi::OsStr;
 use std::fs::{File, OpenOptions};
 use std::io;
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::Path;
 
@@ -36,7 +36,7 @@ impl From<io::Error> for EnterError {
 pub(super) fn enter(path: &str) -> Result<(), EnterError> {
     let root = OpenOptions::new().read(true).custom_flags(libc::O_PATH | libc::O_DIRECTORY).open("/")?;
     let directory = open(&root, Path::new(path), give_to_root)?;
-    nix::unistd::fchdir(directory.as_raw_fd()).map_err(io::Error::from)?;
+    nix::unistd::fchdir(&directory).map_err(io::Error::from)?;
     // A directory that was concurrently moved out of its mount is unreachable from the root.
     if sys::cwd_is_below_root()? { Ok(()) } else { Err(EnterError::Outside) }
 }
@@ -90,7 +90,7 @@ fn open(root: &File, path: &Path, on_created: fn(&OwnedFd, &OsStr)) -> io::Resul
             let parent = open(root, parent, on_created)?;
             // A path without a file name ends in "..", which exists once its parent does.
             if let Some(name) = path.file_name() {
-                match mkdirat(Some(parent.as_raw_fd()), name, Mode::from_bits_truncate(0o755)) {
+                match mkdirat(&parent, name, Mode::from_bits_truncate(0o755)) {
                     Ok(()) => on_created(&parent, name),
                     // A dangling symlink, or created concurrently.
                     Err(nix::Error::EEXIST) => {}

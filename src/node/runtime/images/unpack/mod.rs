@@ -4,6 +4,7 @@
 
 use crate::images::merged::{self, OPAQUE_XATTR, is_whiteout};
 use crate::images::tar_reader::{Entry, TarReader, invalid};
+use nix::fcntl::AT_FDCWD;
 use nix::sys::stat::{Mode, SFlag, UtimensatFlags, mknod, utimensat};
 use nix::sys::statvfs::fstatvfs;
 use nix::sys::time::TimeSpec;
@@ -286,7 +287,7 @@ fn whiteout(dest: &Path) -> io::Result<()> {
 
 fn set_mtime(dest: &Path, seconds: i64) -> io::Result<()> {
     let time = TimeSpec::new(seconds, 0);
-    utimensat(None, dest, &time, &time, UtimensatFlags::NoFollowSymlink)?;
+    utimensat(AT_FDCWD, dest, &time, &time, UtimensatFlags::NoFollowSymlink)?;
     Ok(())
 }
 

@@ -66,16 +66,16 @@ impl JournalEntry {
         ];
 
         let mut bytes = [0; ENTRY_BYTES];
-        for (field, slot) in fields.iter().zip(bytes.chunks_exact_mut(8)) {
-            slot.copy_from_slice(&field.to_le_bytes());
+        for (field, slot) in fields.iter().zip(bytes.as_chunks_mut().0) {
+            *slot = field.to_le_bytes();
         }
         bytes
     }
 
     fn decode(bytes: &[u8; ENTRY_BYTES]) -> Option<Self> {
         let mut fields = [0u64; FIELDS];
-        for (field, slot) in fields.iter_mut().zip(bytes.chunks_exact(8)) {
-            *field = u64::from_le_bytes(slot.try_into().ok()?);
+        for (field, slot) in fields.iter_mut().zip(bytes.as_chunks().0) {
+            *field = u64::from_le_bytes(*slot);
         }
 
         let [kind, inode, length, first, second, stream, slot, seconds, nanoseconds, _] = fields;

@@ -125,7 +125,7 @@ fn new_ca(name: &str) -> (String, rustls::ServerConfig) {
     let host = CertificateParams::new(vec![ANY_ADDRESS.to_owned()]).unwrap().signed_by(&key, &issuer).unwrap();
     let key = PrivateKeyDer::from(PrivatePkcs8KeyDer::from(key.serialize_der()));
 
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = raftsman_util::tls::provider();
     let config = rustls::ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
     (ca_pem, config.with_no_client_auth().with_single_cert(vec![host.der().clone()], key).unwrap())
 }
