@@ -204,7 +204,7 @@ fn forward_records(table: &Table, zone: Zone, labels: &[&str], record_type: Reco
         }
         ["dns-version"] => {
             let version = if zone == Zone::Cluster { SCHEMA_VERSION } else { CLUSTERSET_SCHEMA_VERSION };
-            Some(vec![RData::TXT(TXT::new(vec![version.to_owned()]))])
+            TXT::try_from(version.to_owned()).ok().map(|text| vec![RData::TXT(text)])
         }
         ["dns"] => Some(Vec::new()),
         ["ns", "dns"] => Some(table.address().map(address_record).into_iter().collect()),

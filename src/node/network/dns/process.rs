@@ -7,7 +7,7 @@ use crate::dns::table_owner::Holder;
 use crate::interface::ServiceUpdate;
 use raftsman_util::task;
 use std::io;
-use std::os::fd::{AsFd, AsRawFd as _, OwnedFd};
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -47,9 +47,11 @@ impl Sockets {
         let sockets = Self { control: own(&io::stdin())?, udp: own(&io::stdout())?, tcp: own(&io::stderr())? };
         let dev_null = std::fs::OpenOptions::new().read(true).write(true).open("/dev/null")?;
         let log = std::fs::File::create(directory.join(LOG))?;
-        for (number, file) in [&dev_null, &dev_null, &log].into_iter().enumerate() {
-            nix::unistd::dup2(file.as_raw_fd(), number as i32)?;
-        }
+
+        nix::unistd::dup2_stdin(&dev_null)?;
+        nix::unistd::dup2_stdout(&dev_null)?;
+        nix::unistd::dup2_stderr(&log)?;
+
         Ok(sockets)
     }
 

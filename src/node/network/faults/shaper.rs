@@ -38,7 +38,7 @@ impl Shape {
         match self {
             Self::Delay(latency) => now.checked_add(latency),
             Self::BitsPerSecond(rate) => {
-                let transmission = Duration::from_nanos(bytes as u64 * 8_000_000_000 / rate.get());
+                let transmission = Duration::from_nanos(bytes as u64 * 8_000_000_000 / rate);
                 (previous <= now + MAX_BACKLOG).then(|| previous.max(now) + transmission)
             }
         }

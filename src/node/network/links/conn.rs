@@ -2,17 +2,18 @@
 
 use crate::interface::{IpFamily, NetworkError};
 use crate::links::namespace::Namespace;
-use futures::TryStreamExt;
+use futures::{Stream, TryStreamExt};
 use ipnet::IpNet;
 use netlink_sys::AsyncSocket as _;
 use raftsman_util::task;
 use rtnetlink::packet_route::AddressFamily;
-use rtnetlink::packet_route::address::{AddressAttribute, AddressHeaderFlags, AddressMessage, AddressScope, CacheInfo};
+use rtnetlink::packet_route::address::{AddressAttribute, AddressHeaderFlags, AddressMessage, AddressScope};
 use rtnetlink::packet_route::link::{LinkAttribute, LinkMessage, State};
 use rtnetlink::packet_route::route::{
     RouteAddress, RouteAttribute, RouteFlags, RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType,
 };
-use rtnetlink::{Handle, LinkUnspec};
+use rtnetlink::proto::NetlinkProtoError;
+use rtnetlink::{AddressMessageBuilder, Handle, LinkUnspec, NeighbourMessageBuilder};
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -25,6 +26,10 @@ const BLACKHOLE_METRIC: u32 = 1 << 30;
 /// Protocol of the blackholes that are added at boot. systemd-networkd may delete foreign routes of any other protocol
 /// when it configures a link, and no agent runs yet that would restore them.
 const BOOT_PROTOCOL: RouteProtocol = RouteProtocol::Kernel;
+/// Attempts at a dump that concurrent changes keep interrupting.
+const MAX_DUMP_ATTEMPTS: u32 = 20;
+/// Multiplied by the number of attempts so far.
+const DUMP_RETRY_DELAY: Duration = Duration::from_millis(5);
 
 /// The link attributes that raftsman uses.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,7 +64,8 @@ pub struct RouteConn {
     /// For one-off requests.
     pub handle: Handle,
     port: u32,
-    task: tokio::task::JoinHandle<()>,
+    /// Its error also fails the pending requests, whose callers report it.
+    task: tokio::task::JoinHandle<Result<(), NetlinkProtoError>>,
 }
 
 impl Drop for RouteConn {
@@ -73,8 +79,8 @@ impl RouteConn {
     pub async fn open(namespace: &Namespace) -> Result<Self, NetworkError> {
         let failed = |error: std::io::Error| NetworkError::kernel("open a route netlink socket", error);
 
-        let (mut connection, handle, _) = namespace.run(move || rtnetlink::new_connection().map_err(failed)).await?;
-        let port = connection.socket_mut().socket_mut().bind_auto().map_err(failed)?.port_number();
+        let (connection, handle, _) = namespace.run(move || rtnetlink::new_connection().map_err(failed)).await?;
+        let port = connection.socket_ref().socket_ref().bind_auto().map_err(failed)?.port_number();
 
         Ok(Self { handle, port, task: task::spawn(connection) })
     }
@@ -85,19 +91,13 @@ impl RouteConn {
     }
 
     pub async fn links(&self) -> Result<Vec<Link>, NetworkError> {
-        let all: Vec<LinkMessage> = self
-            .handle
-            .link()
-            .get()
-            .execute()
-            .try_collect()
-            .await
-            .map_err(|error| NetworkError::kernel("list links", error))?;
+        let all = dump(|| self.handle.link().dump().execute()).await;
+        let all = all.map_err(|error| NetworkError::kernel("list links", error))?;
         Ok(all.into_iter().map(parse_link).collect())
     }
 
     pub async fn link(&self, name: &str) -> Result<Option<Link>, NetworkError> {
-        let mut links = self.handle.link().get().match_name(name.to_owned()).execute();
+        let mut links = self.handle.link().dump().match_name(name).execute();
         match links.try_next().await {
             Ok(message) => Ok(message.map(parse_link)),
             Err(error) if errno(&error) == Some(libc::ENODEV) => Ok(None),
@@ -106,7 +106,7 @@ impl RouteConn {
     }
 
     pub async fn set_up(&self, index: u32, name: &str) -> Result<(), NetworkError> {
-        let message = LinkUnspec::new_with_index(index).up().build();
+        let message = LinkUnspec::new_with_ifindex(index).up().build();
         self.handle
             .link()
             .set(message)
@@ -116,7 +116,7 @@ impl RouteConn {
     }
 
     pub async fn set_mtu(&self, index: u32, name: &str, mtu: u32) -> Result<(), NetworkError> {
-        let message = LinkUnspec::new_with_index(index).mtu(mtu).build();
+        let message = LinkUnspec::new_with_ifindex(index).mtu(mtu).build();
         let set = self.handle.link().set(message).execute().await;
         set.map_err(|error| NetworkError::kernel(format!("set the MTU of interface {name} to {mtu}"), error))
     }
@@ -124,14 +124,14 @@ impl RouteConn {
     /// Sets the link's alias, which records its purpose.
     pub async fn set_alias(&self, index: u32, name: &str, alias: &str) -> Result<(), NetworkError> {
         let alias = LinkAttribute::IfAlias(alias.to_owned());
-        let message = LinkUnspec::new_with_index(index).append_extra_attribute(alias).build();
+        let message = LinkUnspec::new_with_ifindex(index).append_attribute(alias).build();
         let set = self.handle.link().set(message).execute().await;
         set.map_err(|error| NetworkError::kernel(format!("set the alias of interface {name}"), error))
     }
 
     /// Deletes a link. Succeeds if it does not exist.
     pub async fn delete_link(&self, index: u32, name: &str) -> Result<(), NetworkError> {
-        match self.handle.link().del(index).execute().await {
+        match self.handle.link().del_ifindex(index).execute().await {
             Err(error) if errno(&error) != Some(libc::ENODEV) => {
                 Err(NetworkError::kernel(format!("delete interface {name}"), error))
             }
@@ -141,13 +141,8 @@ impl RouteConn {
 
     /// Lists the addresses of all links.
     pub async fn addresses(&self) -> Result<Vec<AddressMessage>, NetworkError> {
-        self.handle
-            .address()
-            .get()
-            .execute()
-            .try_collect()
-            .await
-            .map_err(|error| NetworkError::kernel("list addresses", error))
+        let all = dump(|| self.handle.address().dump().execute()).await;
+        all.map_err(|error| NetworkError::kernel("list addresses", error))
     }
 
     /// Adds a single-host address (/32 or /128) to a link.
@@ -158,18 +153,11 @@ impl RouteConn {
         scope: AddressScope,
         label: Option<&str>,
     ) -> Result<(), NetworkError> {
-        let mut request = self.handle.address().add(index, ip, IpFamily::of(ip).bits()).replace();
-        request.message_mut().header.scope = scope;
-        if ip.is_ipv6() {
-            // The address is unique, so skip duplicate address detection and use it immediately.
-            request.message_mut().header.flags |= AddressHeaderFlags::Nodad;
-        }
-        request.message_mut().attributes.extend(label.map(|l| AddressAttribute::Label(l.to_owned())));
+        let mut message = host_address(index, ip, scope).build();
+        message.attributes.extend(label.map(|label| AddressAttribute::Label(label.to_owned())));
 
-        request
-            .execute()
-            .await
-            .map_err(|error| NetworkError::kernel(format!("add address {ip} to interface {index}"), error))
+        let added = self.handle.address().replace(message).execute().await;
+        added.map_err(|error| NetworkError::kernel(format!("add address {ip} to interface {index}"), error))
     }
 
     /// Adds or renews a single-host address that expires after `lifetime` (whole seconds).
@@ -180,24 +168,13 @@ impl RouteConn {
         scope: AddressScope,
         lifetime: Duration,
     ) -> Result<(), NetworkError> {
-        let mut request = self.handle.address().add(index, ip, IpFamily::of(ip).bits()).replace();
-        request.message_mut().header.scope = scope;
+        let valid = u32::try_from(lifetime.as_secs()).unwrap_or(u32::MAX);
+        // The host never picks an IPv6 address without a preferred lifetime as a source (RFC 6724, rule 3).
+        let preferred = if ip.is_ipv6() { 0 } else { valid };
+        let message = host_address(index, ip, scope).lifetimes(preferred, valid).build();
 
-        let mut times = CacheInfo::default();
-        times.ifa_valid = u32::try_from(lifetime.as_secs()).unwrap_or(u32::MAX);
-        if ip.is_ipv6() {
-            // Skip duplicate address detection. The preferred lifetime stays 0, so the host never picks the address as
-            // a source (RFC 6724, rule 3).
-            request.message_mut().header.flags |= AddressHeaderFlags::Nodad;
-        } else {
-            times.ifa_preferred = times.ifa_valid;
-        }
-        request.message_mut().attributes.push(AddressAttribute::CacheInfo(times));
-
-        request
-            .execute()
-            .await
-            .map_err(|error| NetworkError::kernel(format!("hold address {ip} on interface {index}"), error))
+        let held = self.handle.address().replace(message).execute().await;
+        held.map_err(|error| NetworkError::kernel(format!("hold address {ip} on interface {index}"), error))
     }
 
     /// Deletes an address. Succeeds if it does not exist.
@@ -211,7 +188,8 @@ impl RouteConn {
 
     /// Adds a permanent neighbour entry.
     pub async fn add_neighbour(&self, index: u32, ip: IpAddr, mac: &[u8; 6]) -> Result<(), NetworkError> {
-        let request = self.handle.neighbours().add(index, ip).link_layer_address(mac).replace();
+        let message = NeighbourMessageBuilder::new().ifindex(index).destination(ip).link_layer_address(mac).build();
+        let request = self.handle.neighbour().replace(message);
         request
             .execute()
             .await
@@ -220,7 +198,7 @@ impl RouteConn {
 
     /// Adds a route, replacing any to the same destination in its table.
     pub async fn replace_route(&self, route: &Route) -> Result<(), NetworkError> {
-        let request = self.handle.route().add(route_message(route)).replace();
+        let request = self.handle.route().replace(route_message(route));
         request.execute().await.map_err(|error| {
             let mut operation = format!("add route to {}", route.destination);
             if let Some(gateway) = route.gateway {
@@ -261,7 +239,7 @@ impl RouteConn {
         let from_boot = ranges_of(BOOT_PROTOCOL);
 
         for range in ranges.iter().filter(|range| !existing.contains(range)) {
-            let added = self.handle.route().add(blackhole_message(*range, PROTOCOL)).replace().execute().await;
+            let added = self.handle.route().replace(blackhole_message(*range, PROTOCOL)).execute().await;
             added.map_err(|error| NetworkError::kernel(format!("add a blackhole route for {range}"), error))?;
         }
 
@@ -283,7 +261,7 @@ impl RouteConn {
         }
 
         for range in ranges {
-            let added = self.handle.route().add(blackhole_message(*range, BOOT_PROTOCOL)).replace().execute().await;
+            let added = self.handle.route().replace(blackhole_message(*range, BOOT_PROTOCOL)).execute().await;
             added.map_err(|error| NetworkError::kernel(format!("add a blackhole route for {range}"), error))?;
         }
 
@@ -317,21 +295,70 @@ impl RouteConn {
     async fn route_messages(&self, matches: impl Fn(&RouteHeader) -> bool) -> Result<Vec<RouteMessage>, NetworkError> {
         let mut messages = Vec::new();
         for family in [AddressFamily::Inet, AddressFamily::Inet6] {
-            let mut filter = RouteMessage::default();
-            filter.header.address_family = family;
-            let all: Vec<RouteMessage> = self
-                .handle
-                .route()
-                .get(filter)
-                .execute()
-                .try_collect()
-                .await
-                .map_err(|error| NetworkError::kernel("list routes", error))?;
+            let all = dump(|| self.handle.route().dump().match_family(family).execute()).await;
+            let all = all.map_err(|error| NetworkError::kernel("list routes", error))?;
             messages.extend(all.into_iter().filter(|message| matches(&message.header)));
         }
 
         Ok(messages)
     }
+}
+
+/// Collects the dump that `request` starts, and repeats it while concurrent changes make it inconsistent. That is common
+/// while pods start or stop.
+pub async fn dump<T, S>(request: impl Fn() -> S) -> Result<Vec<T>, rtnetlink::Error>
+where
+    S: Stream<Item = Result<T, rtnetlink::Error>>,
+{
+    // A socket is busy until the rest of an interrupted dump has been read.
+    let is_transient = |error: &rtnetlink::Error| {
+        matches!(error, rtnetlink::Error::IncompleteDump) || errno(error) == Some(libc::EBUSY)
+    };
+
+    for attempt in 1..MAX_DUMP_ATTEMPTS {
+        match collect_decodable(request()).await {
+            Err(error) if is_transient(&error) => {}
+            result => return result,
+        }
+        tokio::time::sleep(DUMP_RETRY_DELAY * attempt).await;
+    }
+
+    collect_decodable(request()).await
+}
+
+/// Skips entries that cannot be decoded, such as an interface whose alias is not UTF-8. They belong to other software, which
+/// must not be able to stop the node's networking.
+async fn collect_decodable<T>(
+    responses: impl Stream<Item = Result<T, rtnetlink::Error>>,
+) -> Result<Vec<T>, rtnetlink::Error> {
+    let mut responses = std::pin::pin!(responses);
+    let mut entries = Vec::new();
+
+    loop {
+        match responses.try_next().await {
+            Ok(Some(entry)) => entries.push(entry),
+            Ok(None) => return Ok(entries),
+            // Lower types are control messages, which may carry the dump's error.
+            Err(rtnetlink::Error::NetlinkProtoError(NetlinkProtoError::MalformedMessage { header, error, .. }))
+                if i32::from(header.message_type) >= libc::NLMSG_MIN_TYPE =>
+            {
+                tracing::debug!(%error, "skipping an undecodable entry of a netlink dump");
+            }
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+/// A single-host address (/32 or /128).
+fn host_address(index: u32, ip: IpAddr, scope: AddressScope) -> AddressMessageBuilder<IpAddr> {
+    let mut address =
+        AddressMessageBuilder::<IpAddr>::new().ifindex(index).address(ip, IpFamily::of(ip).bits()).scope(scope);
+    if ip.is_ipv6() {
+        // The address is unique, so skip duplicate address detection and use it immediately.
+        address.get_mut().header.flags |= AddressHeaderFlags::NoDad;
+    }
+
+    address
 }
 
 /// Returns the local IP address in an address message.
@@ -344,7 +371,7 @@ pub fn address_of(message: &AddressMessage) -> Option<IpAddr> {
 /// The kernel's errno.
 pub fn errno(error: &rtnetlink::Error) -> Option<i32> {
     match error {
-        rtnetlink::Error::NetlinkError(message) => Some(message.raw_code().saturating_neg()),
+        rtnetlink::Error::NetlinkError(message) => Some(message.code.saturating_neg()),
         _ => None,
     }
 }
@@ -383,7 +410,7 @@ fn route_message(route: &Route) -> RouteMessage {
     let direct = route.gateway.is_none() && family == IpFamily::V4;
     message.header.scope = if direct { RouteScope::Link } else { RouteScope::Universe };
     if route.on_link {
-        message.header.flags |= RouteFlags::Onlink;
+        message.header.flags |= RouteFlags::OnLink;
     }
 
     if route.destination.prefix_len() > 0 {
@@ -432,6 +459,46 @@ fn parse_route(message: &RouteMessage) -> Option<Route> {
 
     let destination = IpNet::new(destination, message.header.destination_prefix_length).ok()?;
     let pod_traffic_only = message.header.table == POD_ROUTE_TABLE;
-    let on_link = message.header.flags.contains(RouteFlags::Onlink);
+    let on_link = message.header.flags.contains(RouteFlags::OnLink);
     Some(Route { destination, gateway, link, source, pod_traffic_only, on_link })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::stream;
+    use rtnetlink::packet_core::NetlinkHeader;
+    use std::cell::Cell;
+
+    fn malformed(message_type: u16) -> Result<u32, rtnetlink::Error> {
+        let mut header = NetlinkHeader::default();
+        header.message_type = message_type;
+        let source = netlink_sys::SocketAddr::new(0, 0);
+
+        Err(rtnetlink::Error::NetlinkProtoError(NetlinkProtoError::MalformedMessage {
+            header,
+            source,
+            error: "invalid".into(),
+        }))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_interrupted_dump_is_repeated_but_not_forever() {
+        let attempts = Cell::new(0);
+        let interrupted_twice = || {
+            attempts.update(|count| count + 1);
+            let last = if attempts.get() <= 2 { Err(rtnetlink::Error::IncompleteDump) } else { Ok(0) };
+            stream::iter([Ok(attempts.get()), last])
+        };
+        assert_eq!(dump(interrupted_twice).await.unwrap(), [3, 0]);
+
+        let always_interrupted = || stream::iter([Ok(1), Err(rtnetlink::Error::IncompleteDump)]);
+        assert!(matches!(dump(always_interrupted).await, Err(rtnetlink::Error::IncompleteDump)));
+    }
+
+    #[tokio::test]
+    async fn a_dump_skips_undecodable_entries_but_no_errors() {
+        assert_eq!(dump(|| stream::iter([Ok(1), malformed(libc::RTM_NEWLINK), Ok(2)])).await.unwrap(), [1, 2]);
+        assert!(dump(|| stream::iter([Ok(1), malformed(libc::NLMSG_ERROR as u16)])).await.is_err());
+    }
 }

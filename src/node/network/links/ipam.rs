@@ -161,7 +161,7 @@ mod tests {
 
             for (take, pick) in steps {
                 if take {
-                    match ipam.allocate(&taken, Some(ip(pick)).filter(|_| pick % 3 == 0)) {
+                    match ipam.allocate(&taken, (pick % 3 == 0).then_some(ip(pick))) {
                         Some(ip) => {
                             prop_assert!(taken.insert(ip));
                             prop_assert!(range.contains(&ip) && ip != range.network() && ip != range.broadcast());

@@ -2,8 +2,8 @@
 
 use crate::interface::NetworkError;
 use crate::links::backends::Neighbour;
-use crate::links::conn::{RouteConn, errno};
-use futures::TryStreamExt;
+use crate::links::conn::{RouteConn, dump, errno};
+use rtnetlink::NeighbourMessageBuilder;
 use rtnetlink::packet_route::AddressFamily;
 use rtnetlink::packet_route::neighbour::{
     NeighbourAddress, NeighbourAttribute, NeighbourFlags, NeighbourMessage, NeighbourState,
@@ -29,7 +29,7 @@ impl RouteConn {
         let replaced = |old: &Entry| desired.iter().any(|new| same_key(old, new));
         for (entry, message) in &existing {
             if !desired.contains(entry) && !replaced(entry) {
-                match self.handle.neighbours().del(message.clone()).execute().await {
+                match self.handle.neighbour().del(message.clone()).execute().await {
                     Err(error) if errno(&error) != Some(libc::ENOENT) => {
                         return Err(NetworkError::kernel(format!("delete {entry:?} of interface {link}"), error));
                     }
@@ -39,13 +39,17 @@ impl RouteConn {
         }
 
         for entry in desired.iter().filter(|entry| !existing.contains_key(*entry)) {
-            let request = match entry {
-                Entry::Address(ip, mac) => self.handle.neighbours().add(link, *ip).link_layer_address(mac),
-                Entry::Frame(mac, node) => {
-                    self.handle.neighbours().add_bridge(link, mac).destination(*node).flags(NeighbourFlags::Own)
-                }
+            let builder = NeighbourMessageBuilder::new().ifindex(link);
+            let builder = match entry {
+                Entry::Address(ip, mac) => builder.destination(*ip).link_layer_address(mac),
+                Entry::Frame(mac, node) => builder
+                    .family(AddressFamily::Bridge)
+                    .destination(*node)
+                    .link_layer_address(mac)
+                    .flags(NeighbourFlags::Own),
             };
-            let added = request.replace().execute().await;
+
+            let added = self.handle.neighbour().replace(builder.build()).execute().await;
             added.map_err(|error| NetworkError::kernel(format!("add {entry:?} to interface {link}"), error))?;
         }
 
@@ -55,9 +59,8 @@ impl RouteConn {
     async fn permanent_entries(&self, link: u32) -> Result<BTreeMap<Entry, NeighbourMessage>, NetworkError> {
         let mut permanent = BTreeMap::new();
         for family in [AddressFamily::Inet, AddressFamily::Inet6, AddressFamily::Bridge] {
-            let all = self.handle.neighbours().get().set_address_family(family).execute();
-            let all: Vec<NeighbourMessage> =
-                all.try_collect().await.map_err(|error| NetworkError::kernel("list neighbours", error))?;
+            let all = dump(|| self.handle.neighbour().dump().match_family(family).execute()).await;
+            let all = all.map_err(|error| NetworkError::kernel("list neighbours", error))?;
 
             let ours =
                 all.into_iter().filter(|m| m.header.ifindex == link && m.header.state == NeighbourState::Permanent);
@@ -90,11 +93,6 @@ fn parse_entry(message: &NeighbourMessage) -> Option<Entry> {
     let to = match to {
         NeighbourAddress::Inet(ip) => IpAddr::V4(*ip),
         NeighbourAddress::Inet6(ip) => IpAddr::V6(*ip),
-        // FDB entries do not state the address family.
-        NeighbourAddress::Other(bytes) => match bytes.len() {
-            4 => IpAddr::from(<[u8; 4]>::try_from(bytes.as_slice()).ok()?),
-            _ => IpAddr::from(<[u8; 16]>::try_from(bytes.as_slice()).ok()?),
-        },
         _ => return None,
     };
 

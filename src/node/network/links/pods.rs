@@ -241,7 +241,7 @@ pub async fn probe(host: &RouteConn) -> Result<(), NetworkError> {
 }
 
 fn veth(peer: LinkMessage) -> LinkAttribute {
-    let data = LinkInfo::Data(InfoData::Veth(InfoVeth::Peer(peer)));
+    let data = LinkInfo::Data(InfoData::Veth(vec![InfoVeth::Peer(peer)]));
     LinkAttribute::LinkInfo(vec![LinkInfo::Kind(InfoKind::Veth), data])
 }
 

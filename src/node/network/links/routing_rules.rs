@@ -1,21 +1,21 @@
 //! Policy routing rules (`ip rule`) for traffic sent by pods.
 
 use crate::interface::{IpFamily, NetworkError};
-use crate::links::conn::{POD_ROUTE_TABLE, PROTOCOL, RouteConn, errno};
-use futures::TryStreamExt;
+use crate::links::conn::{POD_ROUTE_TABLE, PROTOCOL, RouteConn, dump, errno};
 use ipnet::IpNet;
-use rtnetlink::IpVersion;
+use rtnetlink::RuleMessageBuilder;
+use rtnetlink::packet_route::AddressFamily;
 use rtnetlink::packet_route::rule::{RuleAction, RuleAttribute, RuleMessage};
+use std::net::IpAddr;
 
 /// After the rule for the local table and before that for the main table.
 const PRIORITY: u32 = 8200;
 
 /// Makes the kernel consult [`POD_ROUTE_TABLE`] first for traffic from exactly these CIDRs.
 pub async fn set(conn: &RouteConn, pods: &[IpNet]) -> Result<(), NetworkError> {
-    for (family, version) in [(IpFamily::V4, IpVersion::V4), (IpFamily::V6, IpVersion::V6)] {
+    for (family, address_family) in [(IpFamily::V4, AddressFamily::Inet), (IpFamily::V6, AddressFamily::Inet6)] {
         let desired: Vec<IpNet> = pods.iter().copied().filter(|range| IpFamily::of_cidr(*range) == family).collect();
-        let all = conn.handle.rule().get(version).execute();
-        let all: Vec<RuleMessage> = match all.try_collect().await {
+        let all = match dump(|| conn.handle.rule().dump().match_family(address_family).execute()).await {
             Ok(all) => all,
             // A kernel without IPv6.
             Err(error) if desired.is_empty() && errno(&error).is_some() => continue,
@@ -39,22 +39,14 @@ pub async fn set(conn: &RouteConn, pods: &[IpNet]) -> Result<(), NetworkError> {
 }
 
 async fn add(conn: &RouteConn, range: IpNet) -> Result<(), rtnetlink::Error> {
-    let request =
-        conn.handle.rule().add().table_id(POD_ROUTE_TABLE.into()).priority(PRIORITY).action(RuleAction::ToTable);
-    let protocol = RuleAttribute::Protocol(PROTOCOL);
+    let rule = RuleMessageBuilder::<IpAddr>::new()
+        .source_prefix(range.network(), range.prefix_len())
+        .table_id(POD_ROUTE_TABLE.into())
+        .priority(PRIORITY)
+        .action(RuleAction::ToTable)
+        .protocol(PROTOCOL);
 
-    match range {
-        IpNet::V4(range) => {
-            let mut request = request.v4().source_prefix(range.network(), range.prefix_len());
-            request.message_mut().attributes.push(protocol);
-            request.execute().await
-        }
-        IpNet::V6(range) => {
-            let mut request = request.v6().source_prefix(range.network(), range.prefix_len());
-            request.message_mut().attributes.push(protocol);
-            request.execute().await
-        }
-    }
+    conn.handle.rule().add(rule.build()).execute().await
 }
 
 fn is_ours(rule: &RuleMessage) -> bool {

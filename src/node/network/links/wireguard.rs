@@ -5,12 +5,12 @@ use crate::links::backends::EncryptedPeer;
 use crate::links::namespace::Namespace;
 use futures::StreamExt;
 use ipnet::IpNet;
+use netlink_packet_core::{NLM_F_ACK, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
 use netlink_packet_wireguard::{
     WireguardAddressFamily, WireguardAllowedIp, WireguardAllowedIpAttr, WireguardAttribute, WireguardCmd,
     WireguardDeviceFlags, WireguardMessage, WireguardPeer, WireguardPeerAttribute, WireguardPeerFlags,
 };
 use raftsman_util::task;
-use rtnetlink::packet_core::{NLM_F_ACK, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
 
 /// An attribute list must stay below 64 KiB.
 const MAX_PEERS_PER_MESSAGE: usize = 100;

@@ -5,7 +5,7 @@ use crate::interface::NetworkError;
 use crate::links::{Namespace, RouteConn, address_of};
 use futures::FutureExt as _;
 use ipnet::IpNet;
-use netlink_sys::protocols::NETLINK_ROUTE;
+use libc::NETLINK_ROUTE;
 use netlink_sys::{AsyncSocketExt as _, TokioSocket};
 use rtnetlink::packet_route::address::AddressScope;
 use std::collections::BTreeSet;

@@ -9,7 +9,7 @@ use crate::interface::{KernelError, NetworkError, octets};
 use crate::links::backends::DEVICE_PREFIX;
 use crate::links::{Namespace, PROTOCOL};
 use crate::nft::{NetlinkMessage, attribute, parse_messages};
-use netlink_sys::protocols::{NETLINK_NETFILTER, NETLINK_ROUTE};
+use libc::{NETLINK_NETFILTER, NETLINK_ROUTE};
 use netlink_sys::{AsyncSocket as _, AsyncSocketExt as _, SocketAddr, TokioSocket};
 use nix::sys::socket::{setsockopt, sockopt};
 use parking_lot::Mutex;
@@ -137,9 +137,9 @@ impl Monitor {
     }
 }
 
-pub(super) fn subscribe(protocol: isize, groups: &[u32], own_ports: &[u32]) -> io::Result<TokioSocket> {
-    let mut socket = TokioSocket::new(protocol)?;
-    socket.socket_mut().bind(&SocketAddr::new(0, 0))?;
+pub(super) fn subscribe(protocol: i32, groups: &[u32], own_ports: &[u32]) -> io::Result<TokioSocket> {
+    let socket = TokioSocket::new(protocol)?;
+    socket.socket_ref().bind(&SocketAddr::new(0, 0))?;
     SockRef::from(socket.socket_ref()).attach_filter(&drop_ports(own_ports))?;
     groups.iter().try_for_each(|group| socket.socket_ref().add_membership(*group))?;
     setsockopt(socket.socket_ref(), sockopt::RcvBufForce, &RECEIVE_BUFFER).ok();
@@ -161,12 +161,11 @@ fn drop_ports(ports: &[u32]) -> Vec<SockFilter> {
 }
 
 async fn listen(socket: TokioSocket, state: Arc<State>, impact: fn(&State, &NetlinkMessage<'_>) -> Option<Impact>) {
-    let mut bytes = Vec::with_capacity(DATAGRAM_SIZE);
+    let mut bytes = vec![0; DATAGRAM_SIZE];
     loop {
-        bytes.clear();
         match socket.recv(&mut bytes).await {
-            Ok(()) => {
-                for change in parse_messages(&bytes).filter_map(|message| impact(&state, &message)) {
+            Ok(length) => {
+                for change in parse_messages(&bytes[..length]).filter_map(|message| impact(&state, &message)) {
                     state.record(&change);
                 }
             }

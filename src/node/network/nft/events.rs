@@ -4,7 +4,8 @@ use crate::nft::attr::{Attrs, attribute};
 use crate::nft::conntrack::{DELETE, Flow, GET, parse_flow};
 use crate::nft::error::NftError;
 use crate::nft::socket::{Family, NFGENMSG_LEN, NftSocket, parse_messages};
-use netlink_sys::{AsyncSocket as _, AsyncSocketExt as _, SocketAddr, TokioSocket, protocols::NETLINK_NETFILTER};
+use libc::NETLINK_NETFILTER;
+use netlink_sys::{AsyncSocket as _, AsyncSocketExt as _, SocketAddr, TokioSocket};
 use nix::sys::socket::{setsockopt, sockopt};
 use std::io;
 
@@ -33,8 +34,8 @@ pub struct TcpEvents(TokioSocket);
 impl TcpEvents {
     /// Listens in the calling thread's network namespace.
     pub fn open() -> io::Result<Self> {
-        let mut socket = TokioSocket::new(NETLINK_NETFILTER)?;
-        socket.socket_mut().bind(&SocketAddr::new(0, GROUPS))?;
+        let socket = TokioSocket::new(NETLINK_NETFILTER)?;
+        socket.socket_ref().bind(&SocketAddr::new(0, GROUPS))?;
         setsockopt(socket.socket_ref(), sockopt::RcvBufForce, &(8 << 20)).ok();
         Ok(Self(socket))
     }
@@ -45,20 +46,19 @@ impl TcpEvents {
     /// `ENOBUFS`: the socket overflowed and events were lost.
     pub async fn next(&self) -> io::Result<Vec<TcpEvent>> {
         let mut events = Vec::new();
-        let mut bytes = Vec::with_capacity(RECEIVE_BUFFER_LEN);
-        self.0.recv(&mut bytes).await?;
+        let mut bytes = vec![0; RECEIVE_BUFFER_LEN];
+        let mut length = self.0.recv(&mut bytes).await?;
 
         for count in 1.. {
             events.extend(
-                parse_messages(&bytes)
+                parse_messages(&bytes[..length])
                     .filter_map(|message| parse_event(message.kind, message.body.get(NFGENMSG_LEN..)?)),
             );
             if count == MAX_BATCH {
                 break;
             }
 
-            bytes.clear();
-            match self.0.socket_ref().recv(&mut bytes, 0) {
+            length = match self.0.socket_ref().recv(&mut bytes, 0) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                 read => read?,
             };

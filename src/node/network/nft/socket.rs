@@ -5,11 +5,11 @@ use crate::interface::IpFamily;
 use crate::nft::attr::{Attrs, attribute};
 use crate::nft::error::NftError;
 use crate::nft::op::{Message, Op};
-use netlink_sys::{Socket, SocketAddr, protocols::NETLINK_NETFILTER};
-use nix::fcntl::OFlag;
+use libc::NETLINK_NETFILTER;
+use netlink_sys::{Socket, SocketAddr};
 use nix::sys::socket::{setsockopt, sockopt};
 use std::io;
-use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd};
+use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;
 
 const REQUEST: u16 = 0x1;
@@ -70,7 +70,7 @@ pub struct NetlinkMessage<'a> {
 impl NftSocket {
     /// Opens a socket in the calling thread's network namespace.
     pub fn open() -> io::Result<Self> {
-        let mut socket = Socket::new(NETLINK_NETFILTER)?;
+        let socket = Socket::new(NETLINK_NETFILTER)?;
         let port = socket.bind_auto()?.port_number();
         // Extended acknowledgements only improve error messages; old kernels lack them.
         socket.set_ext_ack(true).ok();
@@ -83,13 +83,10 @@ impl NftSocket {
     /// Another handle to an opened socket, which becomes the owner of every table that it creates. Only one handle may
     /// be in use at a time, because they receive each other's responses.
     pub fn table_owner(opened: BorrowedFd<'_>) -> io::Result<Self> {
-        // `Socket` has no safe conversion from a descriptor, so the descriptor of a new one is replaced.
-        let socket = Socket::new(NETLINK_NETFILTER)?;
-        nix::unistd::dup3(opened.as_raw_fd(), socket.as_raw_fd(), OFlag::O_CLOEXEC)?;
+        let socket = Socket::from(opened.try_clone_to_owned()?);
+        let port = socket.local_addr()?.port_number();
 
-        let mut address = SocketAddr::new(0, 0);
-        socket.get_address(&mut address)?;
-        Ok(Self { socket, port: address.port_number(), sequence: 0, send_buffer: 0, owns_tables: true })
+        Ok(Self { socket, port, sequence: 0, send_buffer: 0, owns_tables: true })
     }
 
     /// The netlink port ID, which notifications of this socket's changes carry.
@@ -209,10 +206,8 @@ impl NftSocket {
 
     /// Discards leftovers of an earlier failed exchange, so that they are not mistaken for the next response.
     fn drain(&self) {
-        let mut sink = Vec::with_capacity(64 * 1024);
-        while self.socket.recv_from(&mut sink, libc::MSG_DONTWAIT).is_ok() {
-            sink.clear();
-        }
+        // The kernel discards the part of a datagram that does not fit.
+        while self.socket.recv(&mut [0], libc::MSG_DONTWAIT).is_ok() {}
     }
 
     fn wait_for_ack(&self, acked: u32, describe_op: impl Fn(u32) -> String) -> Result<(), NftError> {

@@ -182,7 +182,7 @@ fn or_record<T>(listed: Result<Vec<T>, NetworkError>, errors: &mut Vec<NetworkEr
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rtnetlink::packet_route::address::CacheInfo;
+    use rtnetlink::packet_route::address::AddressCacheInfo;
 
     #[test]
     fn each_role_owns_only_its_addresses() {
@@ -200,7 +200,7 @@ mod tests {
         ] {
             let cidr: ipnet::IpNet = cidr.parse().unwrap();
             let mut message = AddressMessage::default();
-            let mut times = CacheInfo::default();
+            let mut times = AddressCacheInfo::default();
             message.header.prefix_len = cidr.prefix_len();
             message.header.scope = scope;
             times.ifa_valid = lifetime;

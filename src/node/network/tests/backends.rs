@@ -44,7 +44,7 @@ impl Lab {
 
 async fn mtu(netns: &Netns) -> Option<u32> {
     let handle = netns.handle();
-    let mut links = handle.link().get().match_name("eth0".to_owned()).execute();
+    let mut links = handle.link().dump().match_name("eth0").execute();
     let link = links.try_next().await.unwrap().unwrap();
     link.attributes.iter().find_map(|a| if let LinkAttribute::Mtu(mtu) = a { Some(*mtu) } else { None })
 }

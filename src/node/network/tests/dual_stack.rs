@@ -132,10 +132,10 @@ async fn pod_cannot_spoof_source_address() {
 
     let spoofed: Ipv6Addr = "fd00:244:1::77".parse().unwrap();
     let handle = spoofer.netns.handle();
-    let mut links = handle.link().get().match_name("eth0".to_owned()).execute();
+    let mut links = handle.link().dump().match_name("eth0").execute();
     let index = futures::TryStreamExt::try_next(&mut links).await.unwrap().unwrap().header.index;
-    let mut request = handle.address().add(index, spoofed.into(), 128);
-    request.message_mut().header.flags |= rtnetlink::packet_route::address::AddressHeaderFlags::Nodad;
+    let mut request = handle.address().add_ip(index, spoofed.into(), 128);
+    request.message_mut().header.flags |= rtnetlink::packet_route::address::AddressHeaderFlags::NoDad;
     request.execute().await.unwrap();
 
     let to = (a.ip6.unwrap(), 8080);

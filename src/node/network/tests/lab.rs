@@ -71,18 +71,17 @@ impl Netns {
         let handle = self.handle();
         let mut entries = Vec::new();
 
-        let links: Vec<_> = handle.link().get().execute().try_collect().await.unwrap();
+        let links: Vec<_> = handle.link().dump().execute().try_collect().await.unwrap();
         entries.extend(links.iter().flat_map(|l| &l.attributes).filter_map(|a| match a {
             rtnetlink::packet_route::link::LinkAttribute::IfName(name) => Some(format!("link {name}")),
             _ => None,
         }));
 
-        let mut filter = rtnetlink::packet_route::route::RouteMessage::default();
-        filter.header.address_family = rtnetlink::packet_route::AddressFamily::Inet;
-        let routes: Vec<_> = handle.route().get(filter).execute().try_collect().await.unwrap();
+        let routes = handle.route().dump().match_family(rtnetlink::packet_route::AddressFamily::Inet).execute();
+        let routes: Vec<_> = routes.try_collect().await.unwrap();
         entries.extend(routes.iter().filter(|r| r.header.table == 254).map(|r| format!("route {:?}", r.attributes)));
 
-        let addresses: Vec<_> = handle.address().get().execute().try_collect().await.unwrap();
+        let addresses: Vec<_> = handle.address().dump().execute().try_collect().await.unwrap();
         entries.extend(addresses.iter().filter(|a| a.header.prefix_len == 32).map(|a| format!("{:?}", a.attributes)));
 
         entries.sort();
@@ -267,7 +266,7 @@ impl Lab {
         let inner = LinkUnspec::new_with_name("eth0x").setns_by_fd(file.as_raw_fd()).build();
         outer.link().set(inner).execute().await.unwrap();
         let bridge = index(&outer, "br0").await;
-        let port = LinkUnspec::new_with_index(index(&outer, &name).await).controller(bridge).up().build();
+        let port = LinkUnspec::new_with_ifindex(index(&outer, &name).await).controller(bridge).up().build();
         outer.link().set(port).execute().await.unwrap();
 
         let handle = netns.handle();
@@ -308,7 +307,7 @@ impl Lab {
 }
 
 async fn index(handle: &rtnetlink::Handle, name: &str) -> u32 {
-    let mut links = handle.link().get().match_name(name.to_owned()).execute();
+    let mut links = handle.link().dump().match_name(name).execute();
     links.try_next().await.unwrap().unwrap().header.index
 }
 
@@ -318,11 +317,11 @@ fn addresses(ip: Ipv4Addr, ip6: Option<Ipv6Addr>) -> Vec<IpAddr> {
 
 async fn up(handle: &rtnetlink::Handle, name: &str, ips: &[IpAddr]) {
     let index = index(handle, name).await;
-    handle.link().set(LinkUnspec::new_with_index(index).up().build()).execute().await.unwrap();
+    handle.link().set(LinkUnspec::new_with_ifindex(index).up().build()).execute().await.unwrap();
     for ip in ips {
-        let mut request = handle.address().add(index, *ip, if ip.is_ipv4() { 24 } else { 64 });
+        let mut request = handle.address().add_ip(index, *ip, if ip.is_ipv4() { 24 } else { 64 });
         if ip.is_ipv6() {
-            request.message_mut().header.flags |= rtnetlink::packet_route::address::AddressHeaderFlags::Nodad;
+            request.message_mut().header.flags |= rtnetlink::packet_route::address::AddressHeaderFlags::NoDad;
         }
         request.execute().await.unwrap();
     }

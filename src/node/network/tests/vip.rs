@@ -27,14 +27,14 @@ fn record_frame(link: u32, frame: &[u8]) -> std::io::Result<()> {
 
 /// Returns the index of the link that has the VIP.
 async fn vip_link(handle: &rtnetlink::Handle) -> Option<u32> {
-    let all: Vec<_> = handle.address().get().execute().try_collect().await.unwrap();
+    let all: Vec<_> = handle.address().dump().execute().try_collect().await.unwrap();
     let is_vip =
         |attribute: &AddressAttribute| matches!(attribute, AddressAttribute::Local(IpAddr::V4(ip)) if *ip == VIP);
     all.iter().find(|message| message.attributes.iter().any(is_vip)).map(|message| message.header.index)
 }
 
 async fn mac(handle: &rtnetlink::Handle, link: u32) -> Vec<u8> {
-    let message = handle.link().get().match_index(link).execute().try_next().await.unwrap().unwrap();
+    let message = handle.link().dump().match_ifindex(link).execute().try_next().await.unwrap().unwrap();
     let mac = message.attributes.iter().find_map(|attribute| match attribute {
         LinkAttribute::Address(mac) => Some(mac.clone()),
         _ => None,

@@ -56,7 +56,7 @@ impl Uplinks {
         let index = host_address.ok_or(NetworkError::HostAddressNotAssigned { vip: ip, host_ip })?.header.index;
 
         let failed = |error: rtnetlink::Error| NetworkError::kernel(format!("query interface {index}"), error);
-        let link = self.conn.handle.link().get().match_index(index).execute().try_next().await.map_err(failed)?;
+        let link = self.conn.handle.link().dump().match_ifindex(index).execute().try_next().await.map_err(failed)?;
         let mac = link.iter().flat_map(|link| &link.attributes).find_map(|attribute| match attribute {
             LinkAttribute::Address(mac) => mac.as_slice().try_into().ok(),
             _ => None,
