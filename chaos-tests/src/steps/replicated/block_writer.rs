@@ -8,7 +8,7 @@ use crate::cluster::Cluster;
 use anyhow::{Result, bail};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::json;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -17,6 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 pub const IMAGE: &str = "python";
+pub const IMAGE_REFERENCE: &str = "raftsman.local/python:1";
 
 const BLOCKS: usize = 12 << 10;
 /// The others stay holes, so that writes keep allocating.
@@ -34,7 +35,7 @@ const RECONNECT_DELAY: Duration = Duration::from_millis(100);
 
 pub fn workload() -> Workload {
     let command = json!(["python3", "-c", include_str!("block_server.py"), (BLOCKS * BLOCK_BYTES).to_string()]);
-    let container = json!({ "image": "raftsman.local/python:1", "command": command });
+    let container = json!({ "image": IMAGE_REFERENCE, "command": command });
 
     Workload { kind: "Deployment", container, mount_path: "/data", port: 7000, size: "128Mi" }
 }

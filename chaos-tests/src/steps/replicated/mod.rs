@@ -6,6 +6,7 @@ mod block_model;
 mod block_writer;
 mod databases;
 mod faults;
+mod four_nodes;
 mod operations;
 mod schedule;
 mod testbed;
@@ -22,6 +23,7 @@ pub(super) fn steps() -> Vec<(&'static str, Step)> {
         ("volumes: disk faults of raftsman chaos", operations::pod_faults),
         ("volumes: recovery from one survivor", operations::recover),
         ("volumes: adoption after a restore", operations::adopt),
+        ("volumes: moves, rebuilds and limits on four nodes", four_nodes::moves_and_limits),
     ]
 }
 

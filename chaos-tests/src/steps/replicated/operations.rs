@@ -13,7 +13,7 @@ use std::time::Instant;
 /// No step here depends on which blocks are written.
 const SEED: u64 = 0;
 
-fn with_writer(testbed: &Testbed, step: impl FnOnce(&BlockWriter) -> Result<()>) -> Result<()> {
+pub fn with_writer(testbed: &Testbed, step: impl FnOnce(&BlockWriter) -> Result<()>) -> Result<()> {
     let c = testbed.cluster();
     c.apply(&block_writer::workload().claim().to_string())?;
     block_writer::deploy(c)?;

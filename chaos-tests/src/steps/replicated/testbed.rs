@@ -5,7 +5,10 @@ use crate::cluster::Cluster;
 use crate::faults::{Fault as _, PowerCut};
 use crate::lab::{Lab, run};
 use anyhow::{Context, Result, bail, ensure};
-use raftsman_api::replicated::{COPIES_DIR, HealthState, MOUNTS_DIR, PROCESS_DIR, RECORD_ANNOTATION, Record};
+use raftsman_api::replicated::{
+    COPIES_DIR, HealthState, MOUNTS_DIR, NodeStorage, PROCESS_DIR, RECORD_ANNOTATION, Record, STORAGE_ANNOTATION,
+};
+use serde::de::DeserializeOwned;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -13,6 +16,8 @@ use std::time::Duration;
 pub const TIMEOUT: Duration = Duration::from_secs(120);
 /// For the kernel to release what dead processes held.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The name that `host add --node` chooses.
+pub const FOURTH_NODE: &str = "n4";
 
 pub struct Testbed {
     pub lab: Lab,
@@ -45,9 +50,31 @@ impl Testbed {
         self.lab.hosts().try_for_each(|host| self.lab.disks.sync(host))
     }
 
+    /// Adds [`FOURTH_NODE`] on a disk like the others', and waits until it could take a copy of the volume.
+    pub fn add_node(&self) -> Result<()> {
+        let c = self.cluster();
+        let size = self.record()?.group.context("the volume has no group")?.size;
+
+        self.lab.disks.create(FOURTH_NODE, &c.dir().join(FOURTH_NODE))?;
+        self.lab.raftsman(&format!("host add --node --name {}", c.name))?;
+
+        c.wait("the new node has room for a copy", TIMEOUT, || {
+            self.ensure_ready(FOURTH_NODE)?;
+
+            let storage: NodeStorage = self.annotation(&format!("node {FOURTH_NODE}"), STORAGE_ANNOTATION)?;
+            ensure!(storage.has_room(size), "{storage:?}");
+            Ok(true)
+        })
+        .map(drop)
+    }
+
+    /// Includes [`FOURTH_NODE`] once it has been added.
+    pub fn nodes(&self) -> impl Iterator<Item = &'static str> {
+        self.cluster().nodes().into_iter().chain(self.lab.disks.exists(FOURTH_NODE).then_some(FOURTH_NODE))
+    }
+
     fn down(&self) -> Result<()> {
-        let resources: Vec<_> =
-            self.cluster().nodes().iter().map(|node| self.resources(node)).collect::<Result<_>>()?;
+        let resources: Vec<_> = self.nodes().map(|node| self.resources(node)).collect::<Result<_>>()?;
         self.lab.raftsman(&format!("down --name {}", self.cluster().name))?;
 
         resources.iter().try_for_each(|resources| self.wait_until_released(resources)).context("after `down`")
@@ -76,7 +103,7 @@ impl Testbed {
     fn save_logs(&self) -> Result<PathBuf> {
         let directory = tempfile::Builder::new().prefix("raftsman-volumes-").tempdir()?.keep();
 
-        for host in self.lab.hosts() {
+        for host in self.cluster().masters().into_iter().chain(self.nodes()) {
             // A master has no volume process, and the disk of a host without power is unreadable.
             let _ = fs::copy(self.cluster().dir().join(host).join("log"), directory.join(format!("{host}.log")));
             let volume_log = self.node_dir(host).join(PROCESS_DIR).join("log");
@@ -98,9 +125,13 @@ impl Testbed {
     }
 
     pub fn record(&self) -> Result<Record> {
-        let path = format!(".metadata.annotations.{}", RECORD_ANNOTATION.replace('.', r"\."));
+        self.annotation(&format!("pv {}", self.volume()?), RECORD_ANNOTATION)
+    }
 
-        Ok(serde_json::from_str(&self.cluster().field(&format!("pv {}", self.volume()?), &path)?)?)
+    fn annotation<T: DeserializeOwned>(&self, object: &str, name: &str) -> Result<T> {
+        let path = format!(".metadata.annotations.{}", name.replace('.', r"\."));
+
+        serde_json::from_str(&self.cluster().field(object, &path)?).with_context(|| format!("{name} of {object}"))
     }
 
     pub fn copy_dir(&self, node: &str, volume: &str) -> PathBuf {
@@ -115,23 +146,35 @@ impl Testbed {
         c.wait_for_masters(&c.masters())?;
 
         c.wait("the volume is healthy and in use", TIMEOUT, || {
-            for node in c.nodes() {
-                let ready = c.field(&format!("node {node}"), r#".status.conditions[?(@.type=="Ready")].status"#)?;
-                ensure!(ready == "True", "{node} is not ready");
-            }
+            c.nodes().into_iter().try_for_each(|node| self.ensure_ready(node))?;
 
-            let Record { health, attachment, .. } = self.record()?;
-            ensure!(health.state == HealthState::Healthy, "{health:?}");
-
-            let attachment = attachment.context("the volume is not attached")?;
-            let pods = c.ready_pods(&format!("app={NAME}"))?;
-            let [pod] = pods.as_slice() else { bail!("the ready pods are {pods:?}") };
-
-            nodes.sort_by_key(|node| (*node != attachment.node, *node));
-            Ok(attachment.pods.contains(&c.field(pod, ".metadata.uid")?))
+            let holder = self.holder(&self.record()?)?;
+            nodes.sort_by_key(|node| (*node != holder, *node));
+            Ok(true)
         })?;
 
         Ok(nodes)
+    }
+
+    /// The node of the pod. Fails unless the volume is healthy, and attached for the only ready pod.
+    pub fn holder(&self, record: &Record) -> Result<String> {
+        let c = self.cluster();
+        ensure!(record.health.state == HealthState::Healthy, "{:?}", record.health);
+
+        let attachment = record.attachment.as_ref().context("the volume is not attached")?;
+        let pods = c.ready_pods(&format!("app={NAME}"))?;
+        let [pod] = pods.as_slice() else { bail!("the ready pods are {pods:?}") };
+        ensure!(attachment.pods.contains(&c.field(pod, ".metadata.uid")?), "{attachment:?} is not for {pod}");
+
+        Ok(attachment.node.clone())
+    }
+
+    fn ensure_ready(&self, node: &str) -> Result<()> {
+        let ready =
+            self.cluster().field(&format!("node {node}"), r#".status.conditions[?(@.type=="Ready")].status"#)?;
+        ensure!(ready == "True", "{node} is not ready");
+
+        Ok(())
     }
 
     /// Cuts the power of these hosts, and checks that `host kill` leaves nothing of them. Healing the result starts them.
