@@ -55,7 +55,7 @@ impl Proxies {
     pub fn for_server(&self, server: &Uri) -> Result<Option<Intercept>, InvalidProxy> {
         let Some((origin, url)) = self.setting_for(server) else { return Ok(None) };
 
-        let proxy = Matcher::builder().all(url).build().intercept(server);
+        let proxy = Matcher::builder().all(url).build_strict().map_err(|_| InvalidProxy { origin })?.intercept(server);
         let is_supported =
             |proxy: &Intercept| matches!(proxy.uri().scheme_str(), Some("http" | "https" | "socks5" | "socks5h"));
         proxy.filter(is_supported).map(Some).ok_or(InvalidProxy { origin })
@@ -78,7 +78,7 @@ impl Proxies {
         Some((origin, escape_credentials(url.as_deref()?)))
     }
 
-    /// hyper's own `NO_PROXY` matcher is not used: it knows no ports, and its `*` does not match IP addresses.
+    /// hyper's own `NO_PROXY` matcher is not used: it knows no ports.
     fn is_exempt(&self, server: &Uri) -> bool {
         let host = server.host().unwrap_or_default().trim_matches(['[', ']']).to_lowercase();
         host == "localhost"

@@ -9,7 +9,7 @@ use std::sync::{Arc, LazyLock};
 
 /// Built once. rustls requires static lists.
 pub(super) static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::new(|| {
-    let standard = ring::default_provider().signature_verification_algorithms;
+    let standard = ring_provider().signature_verification_algorithms;
 
     let mut for_chains: Vec<&'static dyn SignatureVerificationAlgorithm> = Vec::new();
     for algorithm in [standard.all, WITH_SHA512, P521_WITH_SHORTER_HASHES].concat() {
@@ -22,10 +22,16 @@ pub(super) static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::ne
     WebPkiSupportedAlgorithms { all: for_chains.leak(), mapping: for_handshakes.leak() }
 });
 
+/// rustls deprecates this provider in favor of aws-lc-rs, which would be a second cryptography library to compile.
+#[expect(deprecated, reason = "ring lacks post-quantum key exchange, which no peer requires")]
+fn ring_provider() -> CryptoProvider {
+    ring::default_provider()
+}
+
 pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(CryptoProvider {
         signature_verification_algorithms: *ALGORITHMS,
         key_provider: &KeyLoader,
-        ..ring::default_provider()
+        ..ring_provider()
     })
 }

@@ -13,8 +13,6 @@ use rustls::{SignatureAlgorithm, SignatureScheme};
 use sha2::{Digest as _, Sha256, Sha384, Sha512};
 use std::sync::Arc;
 
-const P521_FIELD_BYTES: usize = 66;
-
 /// P-521 comes first, because TLS 1.3 uses only the first algorithm of a scheme.
 pub(super) static WITH_SHA512: &[&dyn SignatureVerificationAlgorithm] =
     &[&Ecdsa(Curve::P521, Hash::Sha512), &Ecdsa(Curve::P384, Hash::Sha512), &Ecdsa(Curve::P256, Hash::Sha512)];
@@ -45,14 +43,8 @@ impl Curve {
                 .verify_prehash(digest, &p256::ecdsa::Signature::from_der(signature)?),
             Self::P384 => p384::ecdsa::VerifyingKey::from_sec1_bytes(key)?
                 .verify_prehash(digest, &p384::ecdsa::Signature::from_der(signature)?),
-            Self::P521 => {
-                // The crate rejects a digest of less than half the field's size. Leading zeros keep its value.
-                let mut padded = vec![0; P521_FIELD_BYTES - digest.len()];
-                padded.extend_from_slice(digest);
-
-                p521::ecdsa::VerifyingKey::from_sec1_bytes(key)?
-                    .verify_prehash(&padded, &p521::ecdsa::Signature::from_der(signature)?)
-            }
+            Self::P521 => p521::ecdsa::VerifyingKey::from_sec1_bytes(key)?
+                .verify_prehash(digest, &p521::ecdsa::Signature::from_der(signature)?),
         }
     }
 }
@@ -124,7 +116,7 @@ impl SigningKey for P521Key {
 impl Signer for P521Key {
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>, rustls::Error> {
         let failed = |error: signature::Error| rustls::Error::General(error.to_string());
-        let key = p521::ecdsa::SigningKey::from_bytes(&self.0.to_bytes()).map_err(failed)?;
+        let key = p521::ecdsa::SigningKey::from(&self.0);
         let signature: p521::ecdsa::Signature = key.try_sign(message).map_err(failed)?;
 
         Ok(signature.to_der().as_bytes().to_vec())

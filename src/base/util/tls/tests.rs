@@ -1,10 +1,12 @@
 use super::leaf::{adapt, read_sequence, write_sequence};
 use super::*;
+use p521::ecdsa::signature::hazmat::PrehashSigner as _;
 use p521::pkcs8::EncodePrivateKey as _;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, SigningKey as _,
 };
 use rustls::pki_types::{PrivatePkcs8KeyDer, ServerName, UnixTime};
+use sha2::{Digest as _, Sha256, Sha384};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 /// Valid PEM whose contents are not X.509.
@@ -229,6 +231,20 @@ fn p521_key_signs_and_verifies() {
 
     assert!(algorithms[0].verify_signature(&public, b"a", &signature).is_ok());
     assert!(algorithms[0].verify_signature(&public, b"b", &signature).is_err());
+}
+
+#[test]
+fn p521_verifies_digests_shorter_than_its_field() {
+    let secret = p521::SecretKey::from_slice(&[1; 66]).unwrap();
+    let public = secret.public_key().to_sec1_bytes();
+    let digests = [Sha256::digest(b"a").to_vec(), Sha384::digest(b"a").to_vec()];
+
+    for (algorithm, digest) in ecdsa::P521_WITH_SHORTER_HASHES.iter().zip(digests) {
+        let signature: p521::ecdsa::Signature = p521::ecdsa::SigningKey::from(&secret).sign_prehash(&digest).unwrap();
+
+        assert!(algorithm.verify_signature(&public, b"a", signature.to_der().as_bytes()).is_ok());
+        assert!(algorithm.verify_signature(&public, b"b", signature.to_der().as_bytes()).is_err());
+    }
 }
 
 #[test]
