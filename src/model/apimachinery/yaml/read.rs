@@ -146,14 +146,14 @@ struct Reader {
 impl Reader {
     fn handle_event(&mut self, event: Event<'_>, budget: &mut AliasBudget) -> Result<(), String> {
         match event {
-            Event::DocumentStart(..) => {
+            Event::DocumentStart { .. } => {
                 self.documents += 1;
                 if self.documents > 1 {
                     return Err("unexpected start of another document; separate documents with a `---` line".to_owned());
                 }
             }
-            Event::Alias(anchor) => {
-                let anchor = self.anchors.get(&anchor).ok_or("an alias cannot appear inside its own anchor")?;
+            Event::Alias { anchor_id, .. } => {
+                let anchor = self.anchors.get(&anchor_id).ok_or("an alias cannot appear inside its own anchor")?;
                 if self.open.len() + anchor.depth > MAX_DEPTH {
                     return Err(too_deep());
                 }
@@ -164,17 +164,17 @@ impl Reader {
                 let value = anchor.value.clone();
                 return self.put(value, None);
             }
-            Event::Scalar(text, style, anchor, tag) => {
-                let plain = style == ScalarStyle::Plain;
+            Event::Scalar { value: text, style, anchor_id, tag, .. } => {
+                let plain = matches!(style, ScalarStyle::Plain { .. });
                 let (value, scalar) = resolve_scalar(&text, plain, tag.as_deref())?;
-                self.record_anchor(anchor, &value, budget)?;
+                self.record_anchor(anchor_id, &value, budget)?;
                 return self.put(value, Some((scalar, text.into_owned())));
             }
-            Event::SequenceStart(_, anchor, _) => self.begin(Collection::List(Vec::new()), anchor)?,
-            Event::MappingStart(_, anchor, _) => {
-                self.begin(Collection::Map { map: Map::new(), key: None, merged: Vec::new() }, anchor)?;
+            Event::SequenceStart { anchor_id, .. } => self.begin(Collection::List(Vec::new()), anchor_id)?,
+            Event::MappingStart { anchor_id, .. } => {
+                self.begin(Collection::Map { map: Map::new(), key: None, merged: Vec::new() }, anchor_id)?;
             }
-            Event::SequenceEnd | Event::MappingEnd => {
+            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
                 let Some((open, anchor)) = self.open.pop() else {
                     return Ok(());
                 };

@@ -3,7 +3,7 @@ use super::*;
 use raftsman_apimachinery::schema::Field;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use serde_json::{Map, json};
 
 fn field(number: u8, bytes: &[u8]) -> Vec<u8> {
