@@ -7,8 +7,7 @@ use anyhow::{Context, Result, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::{HeaderMap, Uri};
-use jsonwebtoken::{Algorithm, EncodingKey, Header};
-use rcgen::KeyPair;
+use rcgen::{KeyPair, SigningKey as _};
 use serde_json::{Value, json};
 use std::path::Path;
 use std::process::Command;
@@ -43,10 +42,25 @@ fn issuer_handler(uri: &Uri, headers: &HeaderMap, _: Value) -> (u16, Value) {
 }
 
 fn token(url: &str) -> Result<String> {
-    let key = EncodingKey::from_ec_der(&SIGNING_KEY.as_ref().context("no key")?.serialize_der());
+    let key = SIGNING_KEY.as_ref().context("no key")?;
     let expiry = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs() + 3600;
     let claims = json!({ "iss": url, "aud": "lab", "sub": "jane", "groups": ["staff"], "exp": expiry });
-    Ok(jsonwebtoken::encode(&Header::new(Algorithm::ES256), &claims, &key)?)
+
+    let header = json!({ "typ": "JWT", "alg": "ES256" });
+    let message = [header, claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
+    let signature = fixed_signature(&key.sign(message.as_bytes())?).context("malformed signature")?;
+
+    Ok(format!("{message}.{}", URL_SAFE_NO_PAD.encode(signature)))
+}
+
+/// Converts a P-256 signature from DER, a sequence of two integers, to the form of JWS: 32 bytes for each.
+fn fixed_signature(der: &[u8]) -> Option<Vec<u8>> {
+    let [_sequence, _length, _integer, r_length, rest @ ..] = der else { return None };
+    let (r, rest) = rest.split_at_checked(usize::from(*r_length))?;
+    let [_integer, _length, s @ ..] = rest else { return None };
+
+    let [r, s] = [r, s].map(|integer| [&[0; 32], integer].concat().split_off(integer.len()));
+    Some([r, s].concat())
 }
 
 /// Writes the audit policy, and returns the `authentication` and `audit` sections for a master's configuration.

@@ -3,15 +3,12 @@
 use super::token::{HeaderError, Token};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use jsonwebtoken::{Algorithm, DecodingKey, crypto};
 use p521::ecdsa::signature::Verifier as _;
 use p521::ecdsa::{Signature, VerifyingKey};
 use raftsman_util::go_json;
+use ring::signature::{self, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey};
 use serde::Deserialize;
 use serde_json::value::RawValue;
-
-/// The algorithm for the P-521 curve, which ring does not support.
-const ES512: &str = "ES512";
 
 /// A JSON Web Key Set. Each key is read separately, so that one of an unknown form does not hide the others.
 #[derive(Deserialize)]
@@ -34,10 +31,20 @@ struct Jwk {
 }
 
 enum Key {
-    Rsa(DecodingKey),
-    /// An EC key with the only algorithm that its curve allows.
-    Ec(Algorithm, DecodingKey),
+    Rsa(RsaPublicKeyComponents<Vec<u8>>),
+    P256(UnparsedPublicKey<Vec<u8>>),
+    P384(UnparsedPublicKey<Vec<u8>>),
+    /// ring does not support this curve.
     P521(Box<VerifyingKey>),
+}
+
+/// The supported values of a token's `alg` (RFC 7518, section 3.1).
+#[derive(Clone, Copy)]
+enum Algorithm {
+    Rsa(&'static RsaParameters),
+    Es256,
+    Es384,
+    Es512,
 }
 
 /// An issuer's current signing keys, by key ID.
@@ -69,23 +76,53 @@ impl Jwk {
     fn key(&self) -> Option<Key> {
         // Some issuers add base64 padding, which the standard forbids.
         let [n, e, x, y] = [&self.n, &self.e, &self.x, &self.y].map(|text| text.trim_end_matches('='));
-        let curve = |algorithm| Some(Key::Ec(algorithm, DecodingKey::from_ec_components(x, y).ok()?));
 
-        match (self.kty.as_str(), self.crv.as_str()) {
-            ("RSA", _) => {
-                Some(Key::Rsa(DecodingKey::from_rsa_raw_components(&positive_integer(n)?, &positive_integer(e)?)))
+        Some(match (self.kty.as_str(), self.crv.as_str()) {
+            ("RSA", _) => Key::Rsa(RsaPublicKeyComponents { n: positive_integer(n)?, e: positive_integer(e)? }),
+            ("EC", "P-256") => Key::P256(UnparsedPublicKey::new(&signature::ECDSA_P256_SHA256_FIXED, point(x, y)?)),
+            ("EC", "P-384") => Key::P384(UnparsedPublicKey::new(&signature::ECDSA_P384_SHA384_FIXED, point(x, y)?)),
+            ("EC", "P-521") => Key::P521(Box::new(VerifyingKey::from_sec1_bytes(&point(x, y)?).ok()?)),
+            _ => return None,
+        })
+    }
+}
+
+impl Algorithm {
+    fn from_name(name: &str) -> Option<Self> {
+        Some(match name {
+            "RS256" => Self::Rsa(&signature::RSA_PKCS1_2048_8192_SHA256),
+            "RS384" => Self::Rsa(&signature::RSA_PKCS1_2048_8192_SHA384),
+            "RS512" => Self::Rsa(&signature::RSA_PKCS1_2048_8192_SHA512),
+            "PS256" => Self::Rsa(&signature::RSA_PSS_2048_8192_SHA256),
+            "PS384" => Self::Rsa(&signature::RSA_PSS_2048_8192_SHA384),
+            "PS512" => Self::Rsa(&signature::RSA_PSS_2048_8192_SHA512),
+            "ES256" => Self::Es256,
+            "ES384" => Self::Es384,
+            "ES512" => Self::Es512,
+            _ => return None,
+        })
+    }
+}
+
+impl Key {
+    /// Whether this key made the signature. An EC key allows only the algorithm of its curve.
+    fn has_signed(&self, algorithm: Algorithm, message: &[u8], signature: &[u8]) -> bool {
+        match (self, algorithm) {
+            (Self::Rsa(key), Algorithm::Rsa(parameters)) => key.verify(parameters, message, signature).is_ok(),
+            (Self::P256(key), Algorithm::Es256) | (Self::P384(key), Algorithm::Es384) => {
+                key.verify(message, signature).is_ok()
             }
-            ("EC", "P-256") => curve(Algorithm::ES256),
-            ("EC", "P-384") => curve(Algorithm::ES384),
-            ("EC", "P-521") => {
-                let coordinates = [x, y].map(|text| URL_SAFE_NO_PAD.decode(text).ok());
-                let [Some(x), Some(y)] = coordinates else { return None };
-                let point = [&[4], x.as_slice(), y.as_slice()].concat();
-                VerifyingKey::from_sec1_bytes(&point).ok().map(|key| Key::P521(Box::new(key)))
+            (Self::P521(key), Algorithm::Es512) => {
+                Signature::from_slice(signature).is_ok_and(|signature| key.verify(message, &signature).is_ok())
             }
-            _ => None,
+            _ => false,
         }
     }
+}
+
+/// An uncompressed point: 4, then both coordinates.
+fn point(x: &str, y: &str) -> Option<Vec<u8>> {
+    Some([vec![4], URL_SAFE_NO_PAD.decode(x).ok()?, URL_SAFE_NO_PAD.decode(y).ok()?].concat())
 }
 
 /// The big-endian bytes of an integer without leading zeros, which Java writes and ring rejects.
@@ -119,31 +156,12 @@ impl KeySet {
     /// None of the keys signed the token.
     pub(super) fn verify(&self, token: &Token<'_>) -> Result<(), SignatureError> {
         let header = token.header()?;
-        let algorithm = match header.alg.parse::<Algorithm>() {
-            _ if header.alg == ES512 => None,
-            Ok(Algorithm::HS256 | Algorithm::HS384 | Algorithm::HS512 | Algorithm::EdDSA) | Err(_) => {
-                return Err(SignatureError::UnsupportedAlgorithm { algorithm: header.alg });
-            }
-            Ok(algorithm) => Some(algorithm),
+        let Some(algorithm) = Algorithm::from_name(&header.alg) else {
+            return Err(SignatureError::UnsupportedAlgorithm { algorithm: header.alg });
         };
 
         let signature = URL_SAFE_NO_PAD.decode(token.signature).unwrap_or_default();
-        let is_signed_by = |key: &Key| {
-            let verify_with = |key, algorithm| {
-                crypto::verify(token.signature, token.signing_input.as_bytes(), key, algorithm).unwrap_or(false)
-            };
-            match (key, algorithm) {
-                (Key::Rsa(key), Some(algorithm)) => {
-                    !matches!(algorithm, Algorithm::ES256 | Algorithm::ES384) && verify_with(key, algorithm)
-                }
-                (Key::Ec(key_algorithm, key), Some(algorithm)) => {
-                    *key_algorithm == algorithm && verify_with(key, algorithm)
-                }
-                (Key::P521(key), None) => Signature::from_slice(&signature)
-                    .is_ok_and(|signature| key.verify(token.signing_input.as_bytes(), &signature).is_ok()),
-                _ => false,
-            }
-        };
+        let is_signed_by = |key: &Key| key.has_signed(algorithm, token.signing_input.as_bytes(), &signature);
 
         let mut candidates = self.0.iter().filter(|(id, _)| header.kid.is_empty() || *id == header.kid);
         if candidates.any(|(_, key)| is_signed_by(key)) { Ok(()) } else { Err(SignatureError::NoMatchingKey) }

@@ -10,8 +10,9 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use jsonwebtoken::{Algorithm, EncodingKey, Header};
 use parking_lot::Mutex;
+use ring::rand::SystemRandom;
+use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
 use rustls::pki_types::PrivateKeyDer;
 use serde_json::{Value, json};
 use std::convert::Infallible;
@@ -35,7 +36,7 @@ pub(super) struct MockIssuer {
 /// A generated P-256 signing key.
 pub(super) struct SigningKey {
     id: String,
-    key: EncodingKey,
+    key: EcdsaKeyPair,
     public: Value,
 }
 
@@ -46,12 +47,18 @@ impl SigningKey {
         let (x, y) = pair.public_key_raw()[1..].split_at(32);
         let [x, y] = [x, y].map(|half| URL_SAFE_NO_PAD.encode(half));
         let public = json!({ "kty": "EC", "crv": "P-256", "kid": id, "x": x, "y": y });
-        Self { id: id.to_owned(), key: EncodingKey::from_ec_der(&pair.serialize_der()), public }
+        let key =
+            EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, pair.serialized_der(), &SystemRandom::new());
+
+        Self { id: id.to_owned(), key: key.unwrap(), public }
     }
 
     pub(super) fn sign(&self, claims: &Value) -> String {
-        let header = Header { kid: Some(self.id.clone()), ..Header::new(Algorithm::ES256) };
-        jsonwebtoken::encode(&header, claims, &self.key).unwrap()
+        let header = json!({ "typ": "JWT", "alg": "ES256", "kid": self.id });
+        let message = [&header, claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
+        let signature = self.key.sign(&SystemRandom::new(), message.as_bytes()).unwrap();
+
+        format!("{message}.{}", URL_SAFE_NO_PAD.encode(signature))
     }
 }
 
@@ -59,8 +66,7 @@ impl MockIssuer {
     pub(super) async fn start() -> Self {
         let self_signed = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
         let key = PrivateKeyDer::try_from(self_signed.signing_key.serialize_der()).unwrap();
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let config = rustls::ServerConfig::builder_with_provider(provider)
+        let config = rustls::ServerConfig::builder_with_provider(raftsman_util::tls::provider())
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_no_client_auth()

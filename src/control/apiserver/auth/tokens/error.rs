@@ -9,7 +9,7 @@ pub enum TokenKeyError {
     Pem(#[from] pem::PemError),
     /// A block is not a P-256 key in PKCS#8.
     #[error("invalid service account signing key: {0}")]
-    InvalidKey(#[from] ring::error::KeyRejected),
+    InvalidKey(ring::error::KeyRejected),
     #[error("no key found")]
     NoKey,
 }
@@ -19,16 +19,31 @@ pub enum TokenKeyError {
 pub(crate) enum SignError {
     #[error(transparent)]
     Encode(#[from] serde_json::Error),
+    /// ring reports no reason.
+    #[error("failed to sign the token")]
+    Signature,
+}
+
+/// Why a text is not a token that one of the keys signed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum JwtError {
+    #[error("not a JSON Web Token")]
+    NotAJwt,
     #[error(transparent)]
-    Signature(#[from] ring::error::Unspecified),
+    Encoding(#[from] base64::DecodeError),
+    #[error(transparent)]
+    Syntax(#[from] serde_json::Error),
+    #[error("unsupported signature algorithm")]
+    WrongAlgorithm,
+    #[error("invalid signature")]
+    WrongSignature,
 }
 
 /// Why a service account token is rejected.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AccountTokenError {
-    /// It is malformed, or none of the keys signed it.
     #[error("invalid bearer token: {0}")]
-    Invalid(#[from] jsonwebtoken::errors::Error),
+    Invalid(#[from] JwtError),
     #[error("invalid bearer token: wrong issuer")]
     WrongIssuer,
     #[error("the token has expired, or is not valid yet")]

@@ -1,16 +1,21 @@
 //! The keys of service account tokens, shared by all masters.
 
 use super::claims::{LEGACY_ISSUER, TokenClaims};
-use super::error::{AccountTokenError, SignError, TokenKeyError};
+use super::error::{AccountTokenError, JwtError, SignError, TokenKeyError};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use jsonwebtoken::{Algorithm, DecodingKey, Header, Validation};
 use ring::rand::SystemRandom;
-use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _};
-use serde::Serialize;
+use ring::signature::{
+    ECDSA_P256_SHA256_FIXED, ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _, UnparsedPublicKey,
+};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use std::fmt;
+
+/// The only algorithm of service account tokens.
+const ALGORITHM: &str = "ES256";
 
 /// One key of the file `sa.key`.
 #[derive(Clone, PartialEq, Eq)]
@@ -39,19 +44,57 @@ impl TokenKey {
 
 /// The ID of the key that a token claims to be signed with.
 pub fn token_key_id(token: &str) -> Option<String> {
-    jsonwebtoken::decode_header(token).ok()?.kid
+    Jwt::parse(token).ok()?.header.kid
+}
+
+/// The JOSE header.
+#[derive(Serialize, Deserialize)]
+struct Header {
+    alg: String,
+    kid: Option<String>,
+}
+
+/// An unverified token in the compact form of RFC 7515. Only its header is decoded.
+struct Jwt<'a> {
+    header: Header,
+    claims: &'a str,
+    /// The encoded header and claims, which the signature covers.
+    signing_input: &'a str,
+    signature: &'a str,
+}
+
+impl<'a> Jwt<'a> {
+    fn parse(token: &'a str) -> Result<Self, JwtError> {
+        let (signing_input, signature) = token.rsplit_once('.').ok_or(JwtError::NotAJwt)?;
+        let (header, claims) = signing_input.rsplit_once('.').ok_or(JwtError::NotAJwt)?;
+
+        Ok(Self { header: decode_part(header)?, claims, signing_input, signature })
+    }
+
+    /// The claims, if this key signed the token.
+    fn verified_claims(&self, key: &PublicKey) -> Result<TokenClaims, JwtError> {
+        if self.header.alg != ALGORITHM {
+            return Err(JwtError::WrongAlgorithm);
+        }
+
+        let signature = URL_SAFE_NO_PAD.decode(self.signature)?;
+        key.verifying.verify(self.signing_input.as_bytes(), &signature).map_err(|_| JwtError::WrongSignature)?;
+
+        decode_part(self.claims)
+    }
 }
 
 struct PublicKey {
     id: String,
-    verifying: DecodingKey,
+    verifying: UnparsedPublicKey<Vec<u8>>,
     /// The coordinates of the point, in base64url.
     x: String,
     y: String,
 }
 
 fn key_pair(der: &[u8]) -> Result<EcdsaKeyPair, TokenKeyError> {
-    Ok(EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, der, &SystemRandom::new())?)
+    EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, der, &SystemRandom::new())
+        .map_err(TokenKeyError::InvalidKey)
 }
 
 impl PublicKey {
@@ -62,7 +105,7 @@ impl PublicKey {
         let (x, y) = point.get(1..).unwrap_or_default().split_at(32);
         Ok(Self {
             id: URL_SAFE_NO_PAD.encode(Sha256::digest(point)),
-            verifying: DecodingKey::from_ec_der(point),
+            verifying: UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, point.to_vec()),
             x: URL_SAFE_NO_PAD.encode(x),
             y: URL_SAFE_NO_PAD.encode(y),
         })
@@ -74,10 +117,14 @@ fn encode_part(part: &impl Serialize) -> serde_json::Result<String> {
     serde_json::to_vec(part).map(|json| URL_SAFE_NO_PAD.encode(json))
 }
 
+fn decode_part<T: DeserializeOwned>(part: &str) -> Result<T, JwtError> {
+    Ok(serde_json::from_slice(&URL_SAFE_NO_PAD.decode(part)?)?)
+}
+
 /// Signs service account tokens with one key, and verifies them with any.
 pub(crate) struct TokenKeys {
     issuer: String,
-    /// Parsed once: `jsonwebtoken` would do it for each token, which costs as much as the signature.
+    /// Parsed once, because that costs as much as a signature.
     signing: EcdsaKeyPair,
     /// The signing key's public key.
     current: PublicKey,
@@ -121,23 +168,19 @@ impl TokenKeys {
     }
 
     pub(crate) fn sign(&self, claims: &impl Serialize) -> Result<String, SignError> {
-        let header = Header { kid: Some(self.current.id.clone()), typ: None, ..Header::new(Algorithm::ES256) };
+        let header = Header { alg: ALGORITHM.to_owned(), kid: Some(self.current.id.clone()) };
         let message = format!("{}.{}", encode_part(&header)?, encode_part(claims)?);
-        let signature = self.signing.sign(&SystemRandom::new(), message.as_bytes())?;
+        let signature =
+            self.signing.sign(&SystemRandom::new(), message.as_bytes()).map_err(|_| SignError::Signature)?;
 
         Ok(format!("{message}.{}", URL_SAFE_NO_PAD.encode(signature)))
     }
 
     /// Verifies a token's signature and issuer. The caller checks times and audience.
     pub(super) fn verify(&self, token: &str) -> Result<TokenClaims, AccountTokenError> {
-        let mut validation = Validation::new(Algorithm::ES256);
-        validation.required_spec_claims.clear();
-        validation.validate_exp = false;
-        validation.validate_aud = false;
-
-        let id = token_key_id(token);
-        let key = self.others.iter().find(|key| Some(&key.id) == id.as_ref()).unwrap_or(&self.current);
-        let token_claims = jsonwebtoken::decode::<TokenClaims>(token, &key.verifying, &validation)?.claims;
+        let token = Jwt::parse(token)?;
+        let key = self.others.iter().find(|key| Some(&key.id) == token.header.kid.as_ref()).unwrap_or(&self.current);
+        let token_claims = token.verified_claims(key)?;
 
         let issuer_matches = match &token_claims {
             TokenClaims::Requested(claims) => claims.iss == self.issuer,
@@ -153,7 +196,7 @@ impl TokenKeys {
 
     /// The public keys as a JSON Web Key Set (RFC 7517).
     pub(crate) fn jwks(&self) -> Value {
-        let jwk = |PublicKey { id, x, y, .. }: &PublicKey| json!({ "use": "sig", "kty": "EC", "kid": id, "crv": "P-256", "alg": "ES256", "x": x, "y": y });
+        let jwk = |PublicKey { id, x, y, .. }: &PublicKey| json!({ "use": "sig", "kty": "EC", "kid": id, "crv": "P-256", "alg": ALGORITHM, "x": x, "y": y });
         json!({ "keys": self.all().map(jwk).collect::<Vec<_>>() })
     }
 
@@ -164,7 +207,7 @@ impl TokenKeys {
             "jwks_uri": format!("https://{server}/openid/v1/jwks"),
             "response_types_supported": ["id_token"],
             "subject_types_supported": ["public"],
-            "id_token_signing_alg_values_supported": ["ES256"],
+            "id_token_signing_alg_values_supported": [ALGORITHM],
         })
     }
 }

@@ -6,7 +6,7 @@ use super::request::{IssueRequest, issue};
 use super::{AccountTokenError, KeyFile, PodTokenParams, ServiceAccountTokens, TokenKeys};
 use crate::auth::UserInfo;
 use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use raftsman_apimachinery::value::At;
 use raftsman_state::{Body, Key, Meta, Op, State, Txn, View};
 use serde_json::{Value, json};
@@ -262,4 +262,32 @@ fn a_retired_key_is_not_used_although_it_is_in_the_file() {
     std::fs::write(file.path(), format!("{old}{new}")).unwrap();
     keys.reload();
     assert!(!is_valid(&token) && is_valid(&sign()));
+}
+
+#[test]
+fn a_token_has_a_fixed_header_and_no_part_of_it_can_be_replaced() {
+    let key_file = keys();
+    let keys = key_file.keys().unwrap();
+    let response = request_token(&key_file, &state(), json!({})).unwrap();
+    let token = response["status"]["token"].as_str().unwrap();
+    let [header, claims, signature] = token.split('.').collect::<Vec<_>>().try_into().unwrap();
+
+    let id = super::token_key_id(token).unwrap();
+    assert_eq!(header, URL_SAFE_NO_PAD.encode(format!(r#"{{"alg":"ES256","kid":"{id}"}}"#)));
+    assert!(keys.accepts(token));
+
+    let unsigned = URL_SAFE_NO_PAD.encode(r#"{"alg":"none"}"#);
+    let other = request_token(&key_file, &state(), json!({ "audiences": ["other"] })).unwrap();
+    let other_claims = other["status"]["token"].as_str().unwrap().split('.').nth(1).unwrap();
+    for changed in [
+        format!("{unsigned}.{claims}."),
+        format!("{unsigned}.{claims}.{signature}"),
+        format!("{header}.{other_claims}.{signature}"),
+        format!("{header}.{claims}."),
+        format!("{header}.{claims}"),
+        format!("{header}.{token}"),
+        format!("{token}="),
+    ] {
+        assert!(!keys.accepts(&changed), "{changed}");
+    }
 }
