@@ -239,7 +239,10 @@ fn set_identity_headers(user: &UserInfo, headers: &mut HeaderMap) {
     headers.remove(AUTHORIZATION);
 
     let mut append = |name: &str, value: &str| {
-        if let (Ok(name), Ok(value)) = (HeaderName::from_bytes(name.as_bytes()), HeaderValue::from_str(value)) {
+        // Names of users and groups may be any UTF-8, and `HeaderValue::from_str` accepts only ASCII.
+        if let (Ok(name), Ok(value)) =
+            (HeaderName::from_bytes(name.as_bytes()), HeaderValue::from_bytes(value.as_bytes()))
+        {
             headers.append(name, value);
         }
     };
@@ -248,5 +251,20 @@ fn set_identity_headers(user: &UserInfo, headers: &mut HeaderMap) {
     for (key, values) in &user.extra {
         let key = utf8_percent_encode(key, HEADER_NAME_ESCAPES);
         values.iter().for_each(|value| append(&format!("{EXTRA_HEADER_PREFIX}{key}"), value));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn identity_headers_keep_non_ascii_names() {
+        let mut headers = HeaderMap::new();
+
+        set_identity_headers(&UserInfo::new("zoë", ["équipe".to_owned()]), &mut headers);
+
+        assert_eq!(headers[USER_HEADER].as_bytes(), "zoë".as_bytes());
+        assert!(headers.get_all(GROUP_HEADER).iter().any(|group| group.as_bytes() == "équipe".as_bytes()));
     }
 }

@@ -100,7 +100,7 @@ impl Record {
     /// Records the start of the response and sets its `Audit-ID` header. A streamed body keeps the record alive until
     /// it ends.
     pub(crate) fn on_response(self: Arc<Self>, response: &mut HttpResponse) {
-        if let Ok(id) = HeaderValue::from_str(&self.request.id) {
+        if let Ok(id) = HeaderValue::from_bytes(self.request.id.as_bytes()) {
             response.headers_mut().entry(AUDIT_ID).or_insert(id);
         }
 

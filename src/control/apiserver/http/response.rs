@@ -159,7 +159,7 @@ fn ordered_text(object: &Value, order: &[&str], value_text: impl Fn(&str, &Value
 pub(crate) fn with_warnings(mut response: HttpResponse, warnings: Vec<String>) -> HttpResponse {
     for warning in warnings {
         let quoted: String = warning.chars().filter(|c| !c.is_control()).flat_map(escaped).collect();
-        if let Ok(value) = HeaderValue::from_str(&format!("299 - \"{quoted}\"")) {
+        if let Ok(value) = HeaderValue::from_bytes(format!("299 - \"{quoted}\"").as_bytes()) {
             response.headers_mut().append(HeaderName::from_static("warning"), value);
         }
     }
@@ -174,6 +174,13 @@ fn escaped(c: char) -> impl Iterator<Item = char> {
 mod tests {
     use super::*;
     use http_body_util::BodyExt as _;
+
+    #[test]
+    fn a_warning_keeps_non_ascii_text() {
+        let response = with_warnings(error_response(&Status::internal("failed")), vec!["größe".to_owned()]);
+
+        assert_eq!(response.headers()["warning"].as_bytes(), "299 - \"größe\"".as_bytes());
+    }
 
     #[tokio::test]
     async fn an_error_is_a_complete_line() {

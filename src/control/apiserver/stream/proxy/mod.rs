@@ -120,7 +120,8 @@ where
 fn redirect(to: &str) -> Result<HttpResponse, Status> {
     let mut response = Response::new(buffered(Bytes::new()));
     *response.status_mut() = StatusCode::MOVED_PERMANENTLY;
-    let to = HeaderValue::from_str(to).map_err(|_| Status::bad_request("the path has unprintable characters"))?;
+    let to = HeaderValue::from_bytes(to.as_bytes())
+        .map_err(|_| Status::bad_request("the path has unprintable characters"))?;
     response.headers_mut().insert(LOCATION, to);
     Ok(response)
 }
@@ -158,7 +159,7 @@ fn backend_request<B>(
     }
 
     let mut set_header = |name: HeaderName, value: &str| {
-        if let Ok(value) = HeaderValue::from_str(value) {
+        if let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) {
             headers.insert(name, value);
         }
     };
@@ -177,7 +178,7 @@ async fn rewrite_response(response: Response<Incoming>, links: &LinkRewriter<'_>
     // Browsers enforce every policy of a response, so the pod's own can only add restrictions.
     parts.headers.append(CONTENT_SECURITY_POLICY, HeaderValue::from_static(SANDBOX_POLICY));
     if let Some(to) = header_string(&parts.headers, &LOCATION)
-        && let Ok(to) = HeaderValue::from_str(&links.rewrite_url(&to))
+        && let Ok(to) = HeaderValue::from_bytes(links.rewrite_url(&to).as_bytes())
     {
         parts.headers.insert(LOCATION, to);
     }
