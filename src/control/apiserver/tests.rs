@@ -7,7 +7,7 @@ use raftsman_resources::crd::CRDS;
 use raftsman_state::{Body, Key, Op, Resource, State, Txn, View};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use serde_json::{Value, json};
 use std::sync::Arc;
 

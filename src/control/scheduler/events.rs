@@ -40,7 +40,7 @@ pub struct ClusterEvents(Vec<ClusterEvent>);
 impl ClusterEvents {
     pub fn push(&mut self, event: ClusterEvent) {
         if matches!(event, ClusterEvent::Wildcard) || self.0.len() >= MAX_EVENTS {
-            self.0.truncate(0);
+            self.0.clear();
             self.0.push(ClusterEvent::Wildcard);
         } else if !matches!(self.0.first(), Some(ClusterEvent::Wildcard)) {
             self.0.push(event);

@@ -164,7 +164,7 @@ mod tests {
     async fn follows_redirects_through_a_proxy_but_never_to_plain_http() {
         let certified = rcgen::generate_simple_self_signed(["issuer.invalid".to_owned()]).unwrap();
         let key = PrivateKeyDer::try_from(certified.signing_key.serialize_der()).unwrap();
-        let config = rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        let config = rustls::ServerConfig::builder_with_provider(raftsman_util::tls::provider())
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_no_client_auth()

@@ -38,7 +38,7 @@ pub(super) fn deal(mut hash: u64, queues: u32, hand: u32) -> ([u32; MAX_HAND_SIZ
 mod tests {
     use super::*;
     use rand::rngs::StdRng;
-    use rand::{Rng as _, SeedableRng as _};
+    use rand::{RngExt as _, SeedableRng as _};
     use std::collections::{BTreeSet, HashMap};
 
     #[test]

@@ -3,7 +3,7 @@
 use super::dispatcher::{Arrival, Dispatcher, QueuingConfig, Ticket};
 use super::work::WorkEstimate;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::time::Duration;

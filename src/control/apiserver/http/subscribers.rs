@@ -124,7 +124,7 @@ mod tests {
     use futures::FutureExt as _;
     use raftsman_state::{Body, Key, Meta, Object, Op, State, Txn};
     use rand::rngs::StdRng;
-    use rand::{Rng as _, SeedableRng as _};
+    use rand::{RngExt as _, SeedableRng as _};
 
     fn pods() -> Resource {
         Resource::from("pods")

@@ -234,7 +234,16 @@ pub(super) fn work_name(template: &Key) -> String {
 
 /// The first hexadecimal digits of a SHA-256 digest.
 pub(super) fn digest(text: &str, digits: usize) -> String {
-    let mut hex = format!("{:x}", Sha256::digest(text.as_bytes()));
+    let mut hex: String = Sha256::digest(text).iter().map(|byte| format!("{byte:02x}")).collect();
     hex.truncate(digits);
     hex
+}
+
+#[cfg(test)]
+mod tests {
+    /// The names of stored Works depend on it.
+    #[test]
+    fn digest_is_lowercase_hexadecimal_with_leading_zeros() {
+        assert_eq!(super::digest("abc", 12), "ba7816bf8f01");
+    }
 }

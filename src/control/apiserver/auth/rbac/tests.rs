@@ -4,7 +4,7 @@ use super::{Rbac, Rule, uncovered};
 use crate::auth::{Attributes, Authorizer as _, Decision, UserInfo};
 use raftsman_state::{Body, Key, Meta, Op, Resource, State, Txn};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use serde_json::{Value, json};
 use std::sync::Arc;
 

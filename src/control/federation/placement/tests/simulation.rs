@@ -8,7 +8,7 @@ use crate::membership::member;
 use crate::placement::planner::PlacementController;
 use raftsman_apimachinery::value::At;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt as _, SeedableRng};
 use serde_json::{Value, json};
 
 const STEPS: usize = 80;

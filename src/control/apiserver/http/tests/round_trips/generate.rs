@@ -3,7 +3,7 @@
 use raftsman_apimachinery::schema::{Field, Shape};
 use raftsman_apimachinery::value::At;
 use raftsman_resources::registry;
-use rand::Rng;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use serde_json::{Map, Value, json};

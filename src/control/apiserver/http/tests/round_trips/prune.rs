@@ -1,7 +1,7 @@
 //! Makes a generated object valid by removing what the server rejects.
 
 use raftsman_apimachinery::value::At;
-use rand::Rng;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use serde_json::Value;
 use std::collections::BTreeSet;

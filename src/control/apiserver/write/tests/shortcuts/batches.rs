@@ -8,7 +8,7 @@ use raftsman_state::memory::MemoryStore;
 use raftsman_state::store::Store;
 use raftsman_state::{Body, Compare, Key, Op, Outcome, Txn, View};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt as _, SeedableRng};
 use std::sync::Arc;
 
 fn random_key(random: &mut StdRng) -> Key {

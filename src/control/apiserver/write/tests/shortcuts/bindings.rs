@@ -5,7 +5,7 @@ use crate::write::encode::draft;
 use crate::write::fixture::{random_text, value};
 use crate::write::{Binding, Target, WriteOptions};
 use raftsman_apimachinery::value::{copy, set};
-use rand::Rng;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use serde_json::{Value, json};
 

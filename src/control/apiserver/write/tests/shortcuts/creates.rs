@@ -12,7 +12,7 @@ use crate::write::{Caller, Target, WriteOptions};
 use raftsman_apimachinery::time;
 use raftsman_apimachinery::value::set;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt as _, SeedableRng};
 use serde_json::{Value, json};
 
 pub(super) fn compare(server: &mut Server, plural: &str, object: &Value) {

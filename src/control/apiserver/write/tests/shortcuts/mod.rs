@@ -13,7 +13,7 @@ mod statuses;
 use crate::write::fixture::{pick, random_pod};
 use raftsman_apimachinery::patch;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt as _, SeedableRng};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use server::Server;

@@ -18,7 +18,7 @@ use raftsman_apimachinery::value::set;
 use raftsman_resources::kind::Subresource;
 use raftsman_resources::managed_fields::MAX_UPDATE_MANAGERS;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt as _, SeedableRng};
 use serde_json::{Value, json};
 use std::cell::Cell;
 
