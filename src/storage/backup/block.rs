@@ -42,7 +42,7 @@ pub(crate) fn write(
         return Err(BackupError::Unwritable(Unwritable::LargeBlock { bytes: content.len() }));
     }
 
-    let mut compressed = lz4_flex::compress_prepend_size(content);
+    let mut compressed = lz4_flex::block::compress_prepend_size(content);
     if let Some(cipher) = cipher {
         cipher.encrypt(number, kind as u8, &mut compressed)?;
     }
@@ -107,7 +107,7 @@ impl RawBlock {
             return Err(corrupt(Damage::BlockTooLarge));
         }
 
-        let content = lz4_flex::decompress(rest, size).map_err(|error| corrupt(Damage::Compression(error)))?;
+        let content = lz4_flex::block::decompress(rest, size).map_err(|error| corrupt(Damage::Compression(error)))?;
         if content.len() != size {
             return Err(corrupt(Damage::DecompressedLength));
         }

@@ -2,7 +2,13 @@
 
 use lz4_flex::block::DecompressError;
 use raftsman_state::Key;
+use std::convert::Infallible;
 use std::io;
+
+type EncodeError = postcard::SerializerError<Infallible, Infallible>;
+
+/// Messages use its `Debug` form, because `Display` omits the cause.
+type DecodeError = postcard::DeserializerError<postcard::UnexpectedEnd, Infallible>;
 
 /// An error while reading or writing a backup.
 #[derive(Debug, thiserror::Error)]
@@ -74,8 +80,8 @@ pub enum Damage {
     Compression(#[source] DecompressError),
     #[error("decompressed length mismatch")]
     DecompressedLength,
-    #[error("failed to decode the block: {0}")]
-    BlockEncoding(#[source] postcard::Error),
+    #[error("failed to decode the block: {0:?}")]
+    BlockEncoding(#[source] DecodeError),
     #[error("trailing bytes in the block")]
     BytesAfterValue,
 
@@ -83,8 +89,8 @@ pub enum Damage {
     MissingManifest,
     #[error("duplicate manifest")]
     DuplicateManifest,
-    #[error("failed to decode an object: {0}")]
-    ObjectEncoding(#[source] postcard::Error),
+    #[error("failed to decode an object: {0:?}")]
+    ObjectEncoding(#[source] DecodeError),
     #[error("{0}: resourceVersion offset is out of bounds")]
     ResourceVersionOffset(Key),
 
@@ -119,7 +125,7 @@ pub enum PassphraseError {
 #[derive(Debug, thiserror::Error)]
 pub enum Unwritable {
     #[error("{name}: {source}")]
-    Value { name: String, source: postcard::Error },
+    Value { name: String, source: EncodeError },
     #[error("a block of {bytes} bytes")]
     LargeBlock { bytes: usize },
     /// The cipher rejects the block.
@@ -141,7 +147,7 @@ impl BackupError {
         Self::Corrupt { block, damage }
     }
 
-    pub(crate) fn unencodable(name: impl ToString, source: postcard::Error) -> Self {
+    pub(crate) fn unencodable(name: impl ToString, source: EncodeError) -> Self {
         Self::Unwritable(Unwritable::Value { name: name.to_string(), source })
     }
 }

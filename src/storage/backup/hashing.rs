@@ -43,3 +43,8 @@ impl<W: Write> Write for Hashing<W> {
         self.inner.flush()
     }
 }
+
+/// Lowercase hexadecimal.
+pub(crate) fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}

@@ -22,7 +22,7 @@ pub(crate) struct Header {
 
 impl Header {
     fn encode(&self) -> Result<Vec<u8>, BackupError> {
-        let content = postcard::to_stdvec(self).map_err(|error| BackupError::unencodable("header", error))?;
+        let content = postcard::to_vec(self).map_err(|error| BackupError::unencodable("header", error))?;
 
         let mut out = MAGIC.to_vec();
         out.extend_from_slice(&VERSION.to_le_bytes());

@@ -3,6 +3,7 @@
 //! Each key is derived from the master's key for encryption at rest, so a backup is as protected as the store. Earlier
 //! keys are retained, so that rotating that key leaves earlier backups readable.
 
+use crate::hashing::hex;
 use crate::{BackupError, Passphrase, PassphraseError};
 use ring::rand::{SecureRandom, SystemRandom};
 use sha2::{Digest, Sha256};
@@ -70,13 +71,20 @@ fn lines(text: &str) -> impl Iterator<Item = &str> {
 }
 
 fn derive(secret: &[u8]) -> String {
-    format!("{KEY_PREFIX}{:x}", Sha256::new().chain_update(KEY_PREFIX).chain_update(secret).finalize())
+    let digest = Sha256::new().chain_update(KEY_PREFIX).chain_update(secret).finalize();
+    format!("{KEY_PREFIX}{}", hex(&digest))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::{Manifest, Reader, Writer};
+
+    #[test]
+    fn derived_key_is_stable() {
+        let digest = "01b0c438be0a72745b48c74387b8b69400919cab8b87b3b54cc1114295606f27";
+        assert_eq!(derive(b"first"), format!("raftsman-backup-key-{digest}"));
+    }
 
     #[test]
     fn rotation_changes_the_key_and_retains_the_earlier_one() {

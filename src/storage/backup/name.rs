@@ -1,5 +1,6 @@
 //! File names and object keys of scheduled backups. The name alone identifies a backup's cluster and age.
 
+use crate::hashing::hex;
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
@@ -73,7 +74,7 @@ pub struct BackupSeries<'a> {
 impl BackupSeries<'_> {
     /// `CLUSTER-HASH/epoch-EPOCH/`.
     pub fn directory(&self) -> String {
-        let hash = format!("{:x}", Sha256::digest(format!("{}\n{}", self.cluster_id, self.uid)));
+        let hash = hex(&Sha256::digest(format!("{}\n{}", self.cluster_id, self.uid)));
         format!("{}-{}/epoch-{}/", sanitize(self.cluster), &hash[..12], self.epoch)
     }
 }
@@ -118,6 +119,8 @@ mod tests {
         let time: Timestamp = "2026-01-31T23:59:59Z".parse().unwrap();
         let name = BackupNames::new("prod-eu").at(time);
         let first = BackupSeries { cluster: "prod-eu", cluster_id: "c-1", uid: "a", epoch: 0 };
+        assert_eq!(first.directory(), "prod-eu-abe5e706ed35/epoch-0/");
+
         let series = [first, BackupSeries { epoch: 7, ..first }, BackupSeries { uid: "b", ..first }];
         let keys = series.map(|series| format!("x/{}{name}", series.directory()));
 

@@ -68,8 +68,7 @@ impl<W: Write> Writer<W> {
     /// The output fails.
     pub fn add_object(&mut self, record: &Record) -> Result<(), BackupError> {
         let before = self.pending.len();
-        self.pending = postcard::to_extend(record, std::mem::take(&mut self.pending))
-            .map_err(|error| BackupError::unencodable(&record.key, error))?;
+        postcard::to_extend(record, &mut self.pending).map_err(|error| BackupError::unencodable(&record.key, error))?;
 
         self.totals.objects += 1;
         self.totals.bytes += (self.pending.len() - before) as u64;
@@ -104,7 +103,7 @@ impl<W: Write> Writer<W> {
 }
 
 fn encode<T: Serialize>(name: &str, value: &T) -> Result<Vec<u8>, BackupError> {
-    postcard::to_stdvec(value).map_err(|error| BackupError::unencodable(name, error))
+    postcard::to_vec(value).map_err(|error| BackupError::unencodable(name, error))
 }
 
 /// Writes a complete backup of `view`, filling in the manifest's revision, epoch, counts and key names.

@@ -148,8 +148,8 @@ mod tests {
         ) {
             let packed: Fields = fields.iter().cloned().collect();
             prop_assert!(packed.iter().eq(fields.iter().map(|(name, value)| (&**name, &**value))));
-            let stored = postcard::to_stdvec(&fields).unwrap();
-            prop_assert_eq!(&postcard::to_stdvec(&packed).unwrap(), &stored);
+            let stored = postcard::to_vec(&fields).unwrap();
+            prop_assert_eq!(&postcard::to_vec(&packed).unwrap(), &stored);
             prop_assert_eq!(&postcard::from_bytes::<Fields>(&stored).unwrap(), &packed);
             let json = serde_json::to_vec(&fields).unwrap();
             prop_assert_eq!(serde_json::from_reader::<_, Fields>(&json[..]).unwrap(), packed);

@@ -69,7 +69,7 @@ mod tests {
 
     #[test]
     fn shares_only_large_slices_of_the_source() {
-        let encoded = |length: usize| Bytes::from(postcard::to_stdvec(&Body::plain(vec![7; length])).unwrap());
+        let encoded = |length: usize| Bytes::from(postcard::to_vec(&Body::plain(vec![7; length])).unwrap());
         let decode = |bytes: &Bytes| postcard::from_bytes::<Body>(bytes).unwrap().json;
         let source = encoded(1000);
         let within = |part: &Bytes| source.as_ptr_range().contains(&part.as_ptr());

@@ -92,7 +92,7 @@ mod tests {
         for n in 0..3 * CACHE_SLOTS {
             let labels = vec![pair("app", "web".to_owned()), pair("n", n.to_string()), pair("", "x".repeat(n % 99))];
             let meta = Meta { labels, ..Meta::default() };
-            let written = postcard::to_stdvec(&meta).unwrap();
+            let written = postcard::to_vec(&meta).unwrap();
 
             let read = || postcard::from_bytes::<Meta>(&written).unwrap();
             let one = read();

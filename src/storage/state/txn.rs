@@ -80,3 +80,28 @@ pub enum Outcome {
     /// The origin's sequence is below its low-water mark or from an ended session: it was answered long ago.
     Expired,
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn transaction_keeps_its_encoding() {
+        let key = Key::new(&Resource::from("pods"), "ns", "a");
+        let meta = Meta { uid: "u".into(), labels: vec![("k".into(), "v".into())], deleting: true, ..Meta::default() };
+        let txn = Txn {
+            compares: vec![Compare::Revision(key.clone(), 300), Compare::Term(7)],
+            ops: vec![Op::Put { key: key.clone(), meta: Arc::new(meta), body: Body::plain("{}") }, Op::Delete { key }],
+            origin: Some(Origin { member: 1, session: 2, sequence: 4, low_water: 3 }),
+        };
+
+        let key: &[u8] = b"\x04pods\x02ns\x01a";
+        let meta: &[u8] = b"\x01u\x01\x01k\x01v\x00\x00\x00\x01";
+        let compares = [&[2, 1], key, &[0xac, 0x02, 4, 7]].concat();
+        let ops = [&[2, 0], key, meta, b"\x02{}\x00", &[1], key].concat();
+        let bytes = [compares, ops, vec![1, 1, 2, 4, 3]].concat();
+
+        assert_eq!(postcard::to_vec(&txn).unwrap(), bytes);
+        assert_eq!(postcard::from_bytes_exact::<Txn>(&bytes).unwrap(), txn);
+    }
+}

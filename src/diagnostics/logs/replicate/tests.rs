@@ -4,7 +4,7 @@ use crate::store::tests::{append, info, numbered, open, records};
 use crate::store::{MAX_TEXT_BYTES, Store};
 use raftsman_proto::v1::log_copies_server::{LogCopies, LogCopiesServer};
 use raftsman_proto::v1::{AppendLogsRequest, AppendLogsResponse};
-use rand::RngCore;
+use rand::Rng;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::transport::{Channel, Endpoint, Server};

@@ -230,3 +230,32 @@ pub(super) fn visit_records(
 fn damaged() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, "a block of log records is damaged")
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reads_a_fixed_frame() {
+        const FRAME: &[u8] = b"\
+            \x72\x6c\x67\x31\x60\x89\xdf\x65\x21\x00\x00\x00\x27\x00\x00\x00\x05\x00\x00\x00\x00\x00\x00\x00\x06\x00\x00\
+            \x00\x00\x00\x00\x00\xe8\x03\x00\x00\x00\x00\x00\x00\xe8\x03\x00\x00\x00\x00\x00\x00\x07\x00\x00\x00\x00\x00\
+            \x00\x00\x08\x00\x00\x00\x00\x00\x00\x00\xd7\xe8\x03\x00\x00\x00\x00\x00\x00\x1b\x00\x00\x80\x78\x01\x00\xf0\
+            \x00\x20\x69\x73\x20\x61\x20\x74\x65\x73\x74\x20\x6c\x69\x6e\x65";
+
+        let frame = Frame::parse(FRAME).unwrap();
+        assert_eq!(frame.cursor, SourceCursor { file: 7, position: 8 });
+
+        let mut raw = Vec::new();
+        frame.decompress(&mut raw).unwrap();
+
+        let mut records = Vec::new();
+        let mut collect = |record: Record<'_>| {
+            records.push((record.offset, record.time, record.channel, record.text.to_vec()));
+            ControlFlow::Continue(())
+        };
+        visit_records(&raw, frame.extent, &mut collect).unwrap();
+
+        assert_eq!(records, [(5, 1000, Channel::Stderr, b"xxxxxxxxxxxx is a test line".to_vec())]);
+    }
+}

@@ -1,6 +1,6 @@
 use super::*;
 use crate::model::{Channel, ContainerSource, NamespaceRef};
-use rand::RngCore;
+use rand::Rng;
 use std::time::Duration;
 
 pub(crate) fn container(namespace: &str, pod: &str) -> ContainerSource {

@@ -166,7 +166,7 @@ fn bytes_per_object(resource: &str, count: usize, make: impl Fn(usize) -> (Meta,
         let at = json.find(marker).unwrap() + marker.len();
 
         let key = Key::new(&Resource::from(resource), NAMESPACE, value["metadata"]["name"].as_str().unwrap());
-        let record = postcard::to_stdvec(&(key, meta, Body::spliced(json, at).unwrap())).unwrap();
+        let record = postcard::to_vec(&(key, meta, Body::spliced(json, at).unwrap())).unwrap();
         let (key, meta, body): (Key, Arc<Meta>, Body) = postcard::from_bytes(&record).unwrap();
         Object::new(key, meta, &body, 1_000_000 + n as u64)
     };

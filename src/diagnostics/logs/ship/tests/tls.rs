@@ -29,7 +29,7 @@ async fn add_tls(host: &Host, sink: &mut LogSink, server_name: &str) {
     let server = self_signed(server_name);
     let client = self_signed("n1");
 
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = raftsman_util::tls::provider();
     let roots = Arc::new(root_store(client.0.as_bytes()).unwrap());
     let config = rustls::ServerConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()
