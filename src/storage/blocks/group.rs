@@ -61,7 +61,7 @@ impl Operation {
 
     pub(crate) fn decode(Command(bytes): &Command) -> io::Result<(Self, Bytes)> {
         let invalid = |reason: String| io::Error::new(io::ErrorKind::InvalidData, format!("invalid entry: {reason}"));
-        let (operation, data) = postcard::take_from_bytes(bytes).map_err(|error| invalid(error.to_string()))?;
+        let (operation, data) = codec::decode_prefix(bytes).map_err(|error| invalid(error.to_string()))?;
 
         let blocks = match &operation {
             Self::Write { blocks, .. } => blocks.end.saturating_sub(blocks.start),

@@ -8,7 +8,7 @@
 //!
 //! # Design
 //!
-//! - **No timers at rest.** Raft's ticks are off. A copy that needs an entry committed probes the others, and then
+//! - **No timers at rest.** Raft's timers are off. A copy that needs an entry committed probes the others, and then
 //!   proposes, forwards or campaigns (`replica/lead.rs`). Only a leader that has entries for an unreachable copy retries.
 //! - **Checkpoints.** The image is synced after every quarter of the log's budget. The log keeps half of the budget,
 //!   and writes wait when it is full.

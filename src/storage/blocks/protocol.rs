@@ -8,7 +8,8 @@ use crate::group::{Group, Operation};
 use crate::image::Extent;
 use crate::types::{CopyId, LogId, MemberId, Node, TypeConfig, Vote};
 use bytes::Bytes;
-use openraft::raft::{AppendEntriesRequest, VoteRequest};
+use openraft::raft::AppendEntriesRequest;
+use raftsman_raft::messages::VoteRequest;
 use raftsman_raft::{codec, rt};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -51,10 +52,10 @@ pub(crate) enum Message {
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Request {
-    /// Response: `AppendEntriesResponse`.
+    /// Response: `AppendReply`.
     Append(AppendEntriesRequest<TypeConfig>),
     /// Response: `VoteResponse`.
-    Vote(VoteRequest<TypeConfig>),
+    Vote(VoteRequest),
     /// Response: [`Probe`].
     Probe,
     /// One attempt to commit, which may be passed on `hops` times. Response: `Option<Outcome>`.

@@ -7,6 +7,7 @@ pub mod alarm;
 pub mod codec;
 pub mod files;
 pub mod log;
+pub mod messages;
 pub mod rt;
 pub mod sim;
 pub mod types;

@@ -34,7 +34,7 @@ impl fmt::Display for Command {
 
 pub type LeaderId = leader_id_std::LeaderId<u64, u64>;
 pub type CommittedLeaderId = <LeaderId as RaftLeaderId>::Committed;
-pub type Entry = openraft::Entry<CommittedLeaderId, EntryPayload<Command, u64, Member>>;
+pub type Entry = openraft::Entry<CommittedLeaderId, EntryPayload<Command, openraft::Membership<u64, Member>>>;
 pub type LogId = openraft::LogId<CommittedLeaderId>;
 pub type Vote = openraft::Vote<LeaderId>;
 

@@ -3,7 +3,7 @@
 use crate::encryption::EncryptionConfig;
 use crate::peers_file::PeersFile;
 use crate::transfer_hook::LeaderTransferHook;
-use openraft::errors::MembershipError;
+use openraft::errors::NodeNotFound;
 use raftsman_pki::HostCredentials;
 use raftsman_state::store::StoreError;
 use std::collections::BTreeSet;
@@ -157,7 +157,7 @@ pub(crate) enum ConfigError {
     ShortLog { log_bytes: u64, snapshot_bytes: u64 },
     /// Raft rejects the configured masters.
     #[error("invalid store configuration: {0}")]
-    Membership(#[source] MembershipError<u64>),
+    Membership(#[source] NodeNotFound<u64>),
     /// The ID cannot be sent as gRPC metadata.
     #[error("cluster id {id:?}: use ASCII letters, digits, - and .")]
     ClusterId { id: String },

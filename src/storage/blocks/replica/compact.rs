@@ -7,6 +7,7 @@ use raftsman_raft::rt;
 use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 impl Core {
     pub(super) async fn maintain(self: Arc<Self>) {
@@ -16,9 +17,7 @@ impl Core {
             reason = self.raft_stopped() => reason,
         };
 
-        let was_closed =
-            matches!(self.raft.metrics().borrow_watched().running_state, Err(openraft::errors::Fatal::Stopped));
-        if !was_closed {
+        if !self.is_closing.load(Ordering::Acquire) {
             self.machine.alarm.raise("the volume's Raft member failed", &io::Error::other(stopped));
             let _ = self.raft.shutdown().await;
         }

@@ -39,6 +39,7 @@ use raftsman_raft::log::{LogReader, LogStorage, OpenLog};
 use raftsman_raft::rt::{self, Instant, Worker};
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::{Notify, RwLock, Semaphore};
 
 /// Bytes of peers' requests that a copy handles at a time. It refuses more, so that it cannot hold up other volumes.
@@ -70,6 +71,8 @@ pub(crate) struct Core {
     /// Keeps a change of the membership from following a revocation in the log.
     reconfiguring: tokio::sync::Mutex<()>,
     request_budget: Semaphore,
+    /// Raft was told to stop. Its own status does not tell that from the death of its state machine task.
+    is_closing: AtomicBool,
 }
 
 impl Replica {
@@ -109,6 +112,7 @@ impl Replica {
             append_gate: RwLock::new(()),
             reconfiguring: tokio::sync::Mutex::new(()),
             request_budget: Semaphore::new(REQUEST_BYTES),
+            is_closing: AtomicBool::new(false),
         });
         rt::spawn(core.clone().maintain());
 
@@ -120,7 +124,8 @@ impl Replica {
     /// Returns once nothing uses the copy's files any more.
     pub(crate) async fn close(&self) {
         let core = &self.core;
-        if let Err(error) = core.raft.shutdown().await {
+        core.is_closing.store(true, Ordering::Release);
+        if let Err(error) = core.raft.try_shutdown().await {
             tracing::warn!(%error, volume = self.volume(), "the volume's Raft task had panicked");
         }
 
@@ -233,8 +238,10 @@ fn raft_config(volume: &str, options: &Options) -> Result<Config, openraft::Conf
 
     Config {
         cluster_name: volume.to_owned(),
+        // See `lead`.
         enable_tick: false,
-        // Without ticks, these are only the timeouts of a heartbeat and of a vote request.
+        enable_elect: false,
+        // Without timers, these are only the timeouts of a heartbeat and of a vote request.
         heartbeat_interval: timeout,
         election_timeout_min: timeout + 1,
         // This is also the leader's lease, without which it rejects writes. Nothing else relies on it: no read does, and
@@ -246,9 +253,9 @@ fn raft_config(volume: &str, options: &Options) -> Result<Config, openraft::Conf
         // See `compact`.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
-        // A slow image holds up appends, instead of filling the log.
+        // A slow image holds up appends, instead of filling the log. openraft reads up to 1024 entries ahead of these.
         state_machine_channel_size: Some(64),
-        backoff: format!("{retry}ms {}ms ...{}ms", 2 * retry, 2 * timeout),
+        backoff: Some(format!("{retry}ms {}ms ...{}ms", 2 * retry, 2 * timeout)),
         ..Config::default()
     }
     .validate()

@@ -9,10 +9,9 @@ use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, VoteRequest, VoteResponse,
-};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, VoteRequest, VoteResponse};
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
+use raftsman_raft::messages::{self, AppendReply};
 use serde::de::DeserializeOwned;
 use std::future::Future;
 use std::io;
@@ -22,7 +21,7 @@ use std::sync::Arc;
 const MAX_IN_FLIGHT: usize = 4;
 
 type RpcError = RPCError<TypeConfig>;
-type AppendResponses<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RpcError>>;
+type AppendResponses<'s> = BoxStream<'s, Result<AppendResult<TypeConfig>, RpcError>>;
 
 pub(super) struct Factory(pub(super) Arc<Peers>);
 
@@ -51,19 +50,16 @@ impl Client {
         Ok(self.peers.ask(self.member, &self.node, timeout, request).await.map_err(unreachable)?)
     }
 
-    async fn append(
-        &self,
-        request: AppendEntriesRequest<TypeConfig>,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
+    async fn append(&self, request: AppendEntriesRequest<TypeConfig>) -> Result<AppendResult<TypeConfig>, RpcError> {
         let term = request.vote.leader_id.term;
         let previous = request.prev_log_id;
-        let last = request.entries.last().map(|entry| entry.log_id).or(previous);
+        let last = request.last_log_id();
         let acknowledged_before = self.peers.acknowledged(self.member, term);
 
-        let response = self.ask(Request::Append(request)).await?;
+        let response: AppendReply = self.ask(Request::Append(request)).await?;
         match response {
-            AppendEntriesResponse::Success => self.peers.acknowledge(self.member, term, last),
-            AppendEntriesResponse::Conflict if previous <= acknowledged_before => {
+            AppendReply::Success => self.peers.acknowledge(self.member, term, last),
+            AppendReply::Conflict if previous <= acknowledged_before => {
                 tracing::warn!(
                     volume = self.peers.volume,
                     node = self.node.name,
@@ -75,18 +71,18 @@ impl Client {
             _ => {}
         }
 
-        Ok(response)
+        Ok(response.into_result(previous, last).map_err(|error| unreachable(error.to_string()))?)
     }
 
     /// A request that overtook its predecessor meets a conflict, which openraft would take for a loss of entries.
     fn reject_stale_conflict(
         &self,
         term: u64,
-        result: StreamAppendResult<TypeConfig>,
-    ) -> Result<StreamAppendResult<TypeConfig>, RpcError> {
+        result: AppendResult<TypeConfig>,
+    ) -> Result<AppendResult<TypeConfig>, RpcError> {
         match &result {
-            Err(openraft::raft::StreamAppendError::Conflict(entry))
-                if Some(*entry) <= self.peers.acknowledged(self.member, term) =>
+            Err(AppendError::Conflict { log_id, .. })
+                if Some(*log_id) <= self.peers.acknowledged(self.member, term) =>
             {
                 Err(unreachable("appends were reordered").into())
             }
@@ -102,7 +98,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
+    ) -> Result<AppendResult<TypeConfig>, RpcError> {
         self.append(request).await
     }
 
@@ -117,10 +113,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         let client = &*self;
         let send = move |request: AppendEntriesRequest<TypeConfig>| async move {
             let term = request.vote.leader_id.term;
-            let previous = request.prev_log_id;
-            let last = request.entries.last().map(|entry| entry.log_id).or(previous);
-
-            client.append(request).await.map(|response| (term, response.into_stream_result(previous, last)))
+            client.append(request).await.map(|result| (term, result))
         };
 
         let peers = &client.peers;
@@ -137,7 +130,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         // A copy campaigns only after probing, so followers need not protect their leader.
-        self.ask(Request::Vote(VoteRequest { leadership_transfer: true, ..request })).await
+        self.ask(Request::Vote(messages::VoteRequest { overrides_lease: true, ..request.into() })).await
     }
 
     async fn full_snapshot(

@@ -43,7 +43,7 @@ impl Pass<'_> {
         let Self::Blocks { changes, unthrottled_bytes } = self else { return false };
         let claim = |sent: u64| Some(sent + bytes).filter(|total| *total <= log_bytes + 2 * changes.written_bytes());
 
-        unthrottled_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, claim).is_ok()
+        unthrottled_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, claim).is_ok()
     }
 }
 

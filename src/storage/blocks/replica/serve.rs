@@ -10,7 +10,8 @@ use crate::options::validate_size;
 use crate::protocol::{Offer, Pieces, Request, Started, success};
 use crate::types::{LogId, RaftSnapshot, TypeConfig, Vote};
 use bytes::Bytes;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::AppendEntriesRequest;
+use raftsman_raft::messages::AppendReply;
 use raftsman_raft::rt;
 use std::io;
 use std::sync::Arc;
@@ -33,7 +34,10 @@ impl Core {
     async fn respond(self: &Arc<Self>, request: Request) -> Result<Bytes, Error> {
         Ok(match request {
             Request::Append(request) => success(&self.append(request).await?),
-            Request::Vote(request) => success(&self.raft.vote(request).await.map_err(Error::stopped)?),
+            Request::Vote(request) => {
+                let request = request.addressed_to(&self.raft).await.map_err(Error::stopped)?;
+                success(&self.raft.vote(request).await.map_err(Error::stopped)?)
+            }
             Request::Probe => success(&self.probe()),
             Request::Propose { operation, hops, round } => {
                 if matches!(operation, Operation::Write { .. } | Operation::Discard { .. } | Operation::Attach { .. }) {
@@ -73,10 +77,7 @@ impl Core {
         })
     }
 
-    async fn append(
-        &self,
-        request: AppendEntriesRequest<TypeConfig>,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, Error> {
+    async fn append(&self, request: AppendEntriesRequest<TypeConfig>) -> Result<AppendReply, Error> {
         // Appends wait in line, because one that overtakes another is refused, and its leader then backs off.
         let admit = async {
             let _turn = self.append_queue.lock().await;
@@ -88,7 +89,7 @@ impl Core {
         let _ = rt::timeout(self.options().timeout / 2, admit).await;
 
         let _gate = self.append_gate.read().await;
-        self.raft.append_entries(request).await.map_err(Error::stopped)
+        self.raft.append_entries(request).await.map(AppendReply::from_result).map_err(Error::stopped)
     }
 
     async fn begin_transfer(&self, offer: Offer) -> Result<Result<Started, Vote>, Error> {
@@ -99,7 +100,7 @@ impl Core {
 
         // An empty append makes Raft check the vote, and store it.
         let heartbeat = AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
-        if let AppendEntriesResponse::HigherVote(higher) = self.append(heartbeat).await? {
+        if let AppendReply::HigherVote(higher) = self.append(heartbeat).await? {
             return Ok(Err(higher));
         }
 

@@ -137,7 +137,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Decoded {
 
     let mut contents = Vec::with_capacity(length + PAYLOAD_BYTES);
     let mut torn = false;
-    for (part, bytes) in bytes.chunks_exact(SECTOR).take(sectors(length)).enumerate() {
+    for (part, bytes) in bytes.as_chunks::<SECTOR>().0.iter().take(sectors(length)).enumerate() {
         match decode_sector(bytes) {
             Sector::Corrupt => return Decoded::Corrupt(part * SECTOR),
             sector => torn |= sector != Sector::Part(stamp, part as u32),
@@ -155,7 +155,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Decoded {
 
 /// Returns the highest frame number of any sector in `bytes`, and that sector's offset.
 pub(crate) fn newest_number(bytes: &[u8]) -> Option<(u64, usize)> {
-    let parts = bytes.chunks_exact(SECTOR).enumerate().filter_map(|(at, bytes)| match decode_sector(bytes) {
+    let parts = bytes.as_chunks::<SECTOR>().0.iter().enumerate().filter_map(|(at, bytes)| match decode_sector(bytes) {
         Sector::Part(stamp, _) => Some((stamp.number, at * SECTOR)),
         Sector::Empty | Sector::Corrupt => None,
     });

@@ -1,6 +1,6 @@
 //! Why a restore or a recovery was refused or failed. Callers receive these in [`StoreError::Storage`].
 
-use openraft::errors::MembershipError;
+use openraft::errors::NodeNotFound;
 use raftsman_api::release::OLDEST_RELEASE;
 use raftsman_state::Key;
 use raftsman_state::store::StoreError;
@@ -63,7 +63,7 @@ pub(super) enum RecoveryError {
     #[error("failed to build the member records: {0}")]
     MemberRecords(#[source] serde_json::Error),
     #[error("invalid membership: {0}")]
-    Membership(#[source] MembershipError<u64>),
+    Membership(#[source] NodeNotFound<u64>),
 }
 
 impl From<RestoreError> for StoreError {

@@ -111,8 +111,8 @@ pub(crate) fn parse_key<const N: usize>(tag: u8, key: &[u8]) -> Option<[u64; N]>
         return None;
     }
     let mut out = [0; N];
-    for (number, bytes) in out.iter_mut().zip(rest.chunks_exact(8)) {
-        *number = u64::from_be_bytes(bytes.try_into().ok()?);
+    for (number, bytes) in out.iter_mut().zip(rest.as_chunks().0) {
+        *number = u64::from_be_bytes(*bytes);
     }
     Some(out)
 }

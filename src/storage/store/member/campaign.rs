@@ -2,7 +2,7 @@
 //!
 //! openraft campaigns at a random time between the lease plus the shortest election timeout and the lease plus the
 //! longest. Idle heartbeats need the first part of that range, and the rest is too short for random times to prevent
-//! split votes. So the followers take turns in it. Later attempts are openraft's (`member::ticks`).
+//! split votes. So the followers take turns in it. Later attempts are openraft's (`member::election_timer`).
 //!
 //! A leader's host that refuses connections shows that its process has exited. Then there is nothing to wait for
 //! except the lease, so there are earlier turns for that case.
@@ -43,7 +43,7 @@ fn plan_turns(timing: Timing, position: usize, count: usize) -> Vec<Turn> {
     let early_times = early_times.take_while(|after| *after + interval <= first_regular);
     let early_turns = early_times.skip(position).step_by(count).map(|after| Turn { after, needs_refusal: true });
 
-    // The last quarter is a margin before openraft's ticker starts on all followers at once.
+    // The last quarter is a margin before openraft's election timer starts on all followers at once.
     let window = (timing.last_campaign() - first_regular) * 3 / 4;
     let offset = window * position as u32 / (count as u32 - 1).max(1);
 
@@ -115,8 +115,8 @@ async fn take_turns(core: &Core, raft: &Raft, timing: Timing, last_contact: Inst
     for turn in &succession.turns {
         rt::sleep_until(last_contact + turn.after).await;
 
-        let is_ticking = contacts.is_transferring() || last_contact.elapsed() >= timing.last_campaign();
-        if is_ticking || contacts.last_contact() != Some(last_contact) {
+        let is_timer_on = contacts.is_transferring() || last_contact.elapsed() >= timing.last_campaign();
+        if is_timer_on || contacts.last_contact() != Some(last_contact) {
             return;
         }
 

@@ -95,9 +95,8 @@ fn stop_reason(raft: &Raft) -> StoreError {
     let running_state = raft.metrics().borrow_watched().running_state.clone();
 
     match running_state {
-        Err(Fatal::Stopped) => StoreError::Closed,
-        // Raft exited without an error. A requested shutdown would have been recorded first, so this is a panic.
-        Ok(()) => StoreError::storage("Raft stopped because of a panic; see the log"),
+        // A requested shutdown would have been recorded first, so Raft or its state machine task has died.
+        Ok(()) | Err(Fatal::Stopped) => StoreError::storage("Raft stopped unexpectedly; see the log"),
         Err(fatal) => StoreError::storage(fatal),
     }
 }

@@ -4,9 +4,9 @@
 //!
 //! A member that accepts anything from a leader refuses votes, and does not campaign, for the lease duration on its own
 //! clock ([`Timing::lease`]). So once a quorum has acknowledged what a leader sent at `t`, no other leader is elected
-//! before `t` plus the lease on the fastest of their clocks. The leader trusts this for three quarters of the lease on
-//! its own clock, counted from *sending*, minus an eighth because it may overestimate the send time
-//! ([`Timing::max_redating`]).
+//! before `t` plus the lease on the fastest of their clocks. The leader trusts this for five eighths of the lease on
+//! its own clock, counted from *sending*. openraft dates a response by the oldest request that it can belong to, so a
+//! response that a partition has delayed does not extend the lease.
 //!
 //! Assumptions: the monotonic clocks of two masters differ in speed by less than a quarter (crystals differ by less
 //! than a thousandth), and a master's clock keeps running while the master does not. That holds for a stopped process,
@@ -55,7 +55,7 @@ struct Clocks {
 impl Lease {
     pub(crate) fn new(timing: Timing, enabled: bool) -> Self {
         Self {
-            valid_for: enabled.then(|| timing.lease() * 3 / 4 - timing.max_redating()),
+            valid_for: enabled.then(|| timing.lease() * 5 / 8),
             established: AtomicU64::new(0),
             revoked_below: AtomicU64::new(0),
             clocks: Mutex::new(Clocks { suspended: suspended_time(), distrust_until: None }),

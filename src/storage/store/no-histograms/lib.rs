@@ -1,34 +1,15 @@
-//! Replaces `base2histogram`, whose first histogram builds 25 MB of lookup tables for all bucket widths (as of 0.2.4).
-//!
-//! openraft always creates such histograms, but they can be read only with its `runtime-stats` feature, which raftsman
-//! does not enable. These types have just what openraft needs without that feature, and record nothing. With the
-//! feature, openraft does not compile against them.
-//!
-//! Remove this crate when `base2histogram` builds its tables on demand, or openraft makes it optional.
+//! Replaces `base2histogram`, of which openraft uses only this type without its `runtime-stats` feature. With the
+//! feature, openraft does not compile against this crate.
 
 use std::fmt;
-use std::marker::PhantomData;
-
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Histogram<T = ()>(PhantomData<T>);
-
-impl<T> Histogram<T> {
-    pub fn new() -> Self {
-        Self(PhantomData)
-    }
-
-    pub fn record(&mut self, _value: u64) {}
-
-    pub fn record_n(&mut self, _value: u64, _count: u64) {}
-
-    pub fn percentile_stats(&self) -> PercentileStats {
-        PercentileStats::default()
-    }
-}
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct PercentileStats {
     pub samples: u64,
+    pub p0_1: u64,
+    pub p1: u64,
+    pub p5: u64,
+    pub p10: u64,
     pub p50: u64,
     pub p90: u64,
     pub p99: u64,
@@ -38,18 +19,5 @@ pub struct PercentileStats {
 impl fmt::Display for PercentileStats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("not recorded")
-    }
-}
-
-#[derive(Debug, Default)]
-pub struct AsciiChart;
-
-impl AsciiChart {
-    pub fn new() -> Self {
-        Self
-    }
-
-    pub fn add(self, _name: &str, _histogram: Histogram) -> Self {
-        self
     }
 }

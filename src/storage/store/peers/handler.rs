@@ -15,11 +15,10 @@ use futures::{FutureExt, Stream, StreamExt};
 use openraft::ReadPolicy;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, LinearizableReadError, RaftError};
-use openraft::raft::{
-    AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
-};
+use openraft::raft::{SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteResponse, WriteOption};
 use parking_lot::RwLock;
 use raftsman_proto::v1::{Proposed, ReadIndexResponse, SnapshotChunk, SnapshotFile};
+use raftsman_raft::messages::{AppendReply, VoteRequest};
 use std::error::Error;
 use std::io;
 use std::pin::pin;
@@ -86,7 +85,7 @@ pub(crate) struct PeerHandler {
     raft: RwLock<Option<Raft>>,
     /// False while this member may have granted a lease that it has forgotten, or has not caught up after losing its
     /// disk.
-    can_vote: AtomicBool,
+    can_vote: watch::Sender<bool>,
     /// The local disk is stalled.
     stalled: AtomicBool,
     /// The disk is stalled, and no other member has taken over leadership.
@@ -124,7 +123,7 @@ impl PeerHandler {
             incoming: SnapshotReceiver::new(directory),
             log: RwLock::new(Some(log)),
             raft: RwLock::default(),
-            can_vote: AtomicBool::new(false),
+            can_vote: watch::Sender::new(false),
             stalled: AtomicBool::new(false),
             stuck: watch::Sender::new(false),
             announced_leader: watch::Sender::new(AnnouncedLeader::default()),
@@ -144,17 +143,21 @@ impl PeerHandler {
 
     /// Starts passing requests to Raft.
     pub(crate) fn open(&self, raft: Raft, can_vote: bool) {
-        self.can_vote.store(can_vote, Ordering::Release);
+        self.can_vote.send_replace(can_vote);
         *self.raft.write() = Some(raft);
     }
 
     pub(crate) fn allow_votes(&self) {
-        self.can_vote.store(true, Ordering::Release);
+        self.can_vote.send_replace(true);
     }
 
     /// Whether this member votes, if the membership says that it may.
     pub(crate) fn can_vote(&self) -> bool {
-        self.can_vote.load(Ordering::Acquire)
+        *self.can_vote.borrow()
+    }
+
+    pub(crate) fn watch_can_vote(&self) -> watch::Receiver<bool> {
+        self.can_vote.subscribe()
     }
 
     /// Rejects all further requests and releases Raft and the log.
@@ -251,21 +254,28 @@ impl PeerHandler {
         let announced_leader = self.announced_leader.clone();
         let contacts = self.contacts.clone();
         let requests = requests.inspect(move |request| observe_leader(&announced_leader, &contacts, &request.vote));
-        Ok(Box::pin(raft.stream_append(requests).map(|response| response.map_err(failed))))
+        Ok(Box::pin(raft.stream_append(requests).map(|response| Ok(response.map_err(failed)?.map_err(Into::into)))))
     }
 
-    /// Handles one AppendEntries request.
-    ///
-    /// Raft responds only when all earlier writes are on disk. A leader without responses for a lease period stops
+    /// Handles one AppendEntries request. A member whose disk is stalled acknowledges none, so that the leader counts it as
+    /// unresponsive and does not choose it as its successor.
+    pub(crate) async fn append_once(&self, request: Append) -> Result<AppendReply, HandlerError> {
+        match self.pass_append(request).await? {
+            AppendReply::Success if self.is_stalled() => Err(HandlerError::Unavailable("the disk is stalled".into())),
+            reply => Ok(reply),
+        }
+    }
+
+    /// Raft's response may wait for earlier writes to reach the disk. A leader without responses for a lease period stops
     /// sending, so a brief stall of a shared disk would cost it the leadership. A heartbeat that Raft has accepted is
     /// therefore acknowledged early. That response says that this member follows, and nothing about its log.
-    pub(crate) async fn append_once(&self, request: Append) -> Result<AppendEntriesResponse<TypeConfig>, HandlerError> {
+    async fn pass_append(&self, request: Append) -> Result<AppendReply, HandlerError> {
         let raft = self.raft()?;
         observe_leader(&self.announced_leader, &self.contacts, &request.vote);
         self.contacts.notify_heartbeat();
 
         let heartbeat = request.entries.is_empty().then_some(request.vote);
-        let mut pending = pin!(raft.append_entries(request));
+        let mut pending = pin!(raft.append_entries(request).map(|result| result.map(AppendReply::from_result)));
         if let Some(leader) = heartbeat {
             if let Ok(response) = rt::timeout(HEARTBEAT_DISK_TIMEOUT, &mut pending).await {
                 return response.map_err(failed);
@@ -281,25 +291,23 @@ impl PeerHandler {
             if let Some(response) = (&mut pending).now_or_never() {
                 return response.map_err(failed);
             }
-            if follows && !self.is_stalled() {
-                return Ok(AppendEntriesResponse::Success);
+            if follows {
+                return Ok(AppendReply::Success);
             }
         }
         pending.await.map_err(failed)
     }
 
-    pub(crate) async fn vote(
-        &self,
-        request: VoteRequest<TypeConfig>,
-    ) -> Result<VoteResponse<TypeConfig>, HandlerError> {
-        self.voting()?.vote(request).await.map_err(failed)
+    pub(crate) async fn vote(&self, request: VoteRequest) -> Result<VoteResponse<TypeConfig>, HandlerError> {
+        let raft = self.voting()?;
+        let request = request.addressed_to(&raft).await.map_err(failed)?;
+        raft.vote(request).await.map_err(failed)
     }
 
-    pub(crate) async fn pre_vote(
-        &self,
-        request: VoteRequest<TypeConfig>,
-    ) -> Result<VoteResponse<TypeConfig>, HandlerError> {
-        self.voting()?.pre_vote(request).await.map_err(failed)
+    pub(crate) async fn pre_vote(&self, request: VoteRequest) -> Result<VoteResponse<TypeConfig>, HandlerError> {
+        let raft = self.voting()?;
+        let request = request.addressed_to(&raft).await.map_err(failed)?;
+        raft.pre_vote(request).await.map_err(failed)
     }
 
     pub(crate) async fn transfer_leader(
@@ -397,7 +405,7 @@ impl PeerHandler {
         let commands: Vec<Command> = txns.iter().map(|txn| Command(Bytes::copy_from_slice(txn))).collect();
         drop(txns);
 
-        let mut written = raft.client_write_many(commands).await.map_err(failed)?;
+        let mut written = raft.client_write_many(commands, WriteOption::default()).await.map_err(failed)?;
         while let Some(result) = written.next().await {
             proposed.push(match result {
                 Ok(Ok(written)) => Proposed {

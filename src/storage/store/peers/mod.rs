@@ -5,7 +5,6 @@ mod admission;
 mod foreign;
 pub(crate) mod grpc;
 mod handler;
-mod in_flight;
 mod leader_contact;
 mod network;
 mod quorum_loss;

@@ -3,20 +3,19 @@
 use crate::disk::SnapshotDir;
 use crate::member::Core;
 use crate::metrics::Metrics;
-use crate::peers::in_flight::InFlightAppends;
 use crate::peers::quorum_loss::{HeartbeatGate, reaches_quorum};
 use crate::peers::revocable::RevocableStream;
 use crate::peers::{Append, AppendResponse, BoxedStream, Peer, PeerError, PeerHandler, Transport, send};
 use crate::raft::config::Timing;
 use crate::raft::types::{Member, Snapshot, TypeConfig, Vote};
 use crate::rt::{self, Instant};
-use futures::{Stream, StreamExt};
+use futures::{Stream, StreamExt, TryFutureExt};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
+    VoteResponse,
 };
 use openraft::vote::RaftLeaderId;
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
@@ -31,7 +30,7 @@ use tokio::sync::Semaphore;
 
 type RpcError = RPCError<TypeConfig>;
 type Boxed<'s, T> = Pin<Box<dyn Future<Output = T> + Send + 's>>;
-type AppendResponses<'s> = Pin<Box<dyn Stream<Item = Result<StreamAppendResult<TypeConfig>, RpcError>> + Send + 's>>;
+type AppendResponses<'s> = Pin<Box<dyn Stream<Item = Result<AppendResult<TypeConfig>, RpcError>> + Send + 's>>;
 
 /// An append stream fails if requests are outstanding and no response arrives for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -93,7 +92,7 @@ impl NetworkFactory {
         gate.admit(term, acknowledged, now)
     }
 
-    /// Whether to send a heartbeat that was not admitted. Raft's timeout for the heartbeat limits the wait.
+    /// Whether to send a heartbeat that was not admitted. The heartbeat's timeout limits the wait.
     async fn has_quorum_returned(&self) -> bool {
         let is_newly_suspended = self.heartbeat_gate.lock().is_newly_suspended();
         if !is_newly_suspended {
@@ -135,18 +134,31 @@ enum Traffic {
 pub(crate) struct Network {
     factory: NetworkFactory,
     target: u64,
-    /// The member as it was when Raft created this client.
+    /// Raft replaces its clients when a member moves.
     node: Member,
     traffic: Traffic,
 }
 
 impl Network {
-    /// Returns the peer at its current address, because Raft keeps its clients when a member moves.
     fn peer(&self) -> Result<Arc<dyn Peer>, RpcError> {
-        let core = self.factory.core.upgrade();
-        let current = core.and_then(|core| core.raft_state.borrow().members.get_node(&self.target).cloned());
-        let node = current.as_ref().unwrap_or(&self.node);
-        self.factory.transport.peer(self.target, node).map_err(to_rpc_error)
+        self.factory.transport.peer(self.target, &self.node).map_err(to_rpc_error)
+    }
+
+    async fn append_once(&self, request: Append, timeout: Duration) -> Result<AppendResult<TypeConfig>, RpcError> {
+        let is_suspended =
+            self.traffic == Traffic::Heartbeats && !self.factory.admit_heartbeat(request.vote.leader_id.term());
+        if is_suspended && !self.factory.has_quorum_returned().await {
+            return Err(RPCError::Unreachable(Unreachable::from_string("heartbeats are suspended without a quorum")));
+        }
+        if let Some(core) = self.factory.core.upgrade() {
+            core.peer_handler.record_sent_commit(request.leader_commit);
+        }
+
+        let previous = request.prev_log_id;
+        let last = request.last_log_id();
+        let reply = self.peer()?.append_once(request, timeout).await.map_err(|error| self.handle_error(error))?;
+
+        reply.into_result(previous, last).map_err(|error| RPCError::Network(NetworkError::new(&error)))
     }
 
     /// Converts an error for Raft, and stops this member if the error says that it was removed.
@@ -170,6 +182,13 @@ fn to_rpc_error(error: PeerError) -> RpcError {
     }
 }
 
+/// Enforces a request's timeout. Raft waits beyond it, and sends a member no heartbeat while the previous one is pending.
+async fn within_ttl<T>(option: &RPCOption, request: impl Future<Output = Result<T, RpcError>>) -> Result<T, RpcError> {
+    rt::timeout(option.hard_ttl(), request)
+        .await
+        .map_err(|elapsed| RPCError::Unreachable(Unreachable::new(&elapsed)))?
+}
+
 fn local_error(error: &io::Error) -> RpcError {
     RPCError::Network(NetworkError::new(error))
 }
@@ -181,17 +200,8 @@ impl RaftNetworkV2<TypeConfig> for Network {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
-        let is_suspended =
-            self.traffic == Traffic::Heartbeats && !self.factory.admit_heartbeat(request.vote.leader_id.term());
-        if is_suspended && !self.factory.has_quorum_returned().await {
-            return Err(RPCError::Unreachable(Unreachable::from_string("heartbeats are suspended without a quorum")));
-        }
-        if let Some(core) = self.factory.core.upgrade() {
-            core.peer_handler.record_sent_commit(request.leader_commit);
-        }
-
-        self.peer()?.append_once(request, option.hard_ttl()).await.map_err(|error| self.handle_error(error))
+    ) -> Result<AppendResult<TypeConfig>, RpcError> {
+        within_ttl(&option, self.append_once(request, option.hard_ttl())).await
     }
 
     fn stream_append<'s, S>(
@@ -208,8 +218,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
 
         Box::pin(async move {
             let mut input = input;
-            // Raft backs off after errors only when it yields a request, so connecting before the first one would spin
-            // against a member that is down.
+            // Raft may end the stream without a request, which is not worth a connection.
             let Some(first) = input.next().await else {
                 return Ok(futures::stream::empty().boxed());
             };
@@ -249,7 +258,9 @@ impl RaftNetworkV2<TypeConfig> for Network {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        self.peer()?.vote(request, option.hard_ttl()).await.map_err(|error| self.handle_error(error))
+        let peer = self.peer()?;
+        let response = peer.vote(request.into(), option.hard_ttl()).map_err(|error| self.handle_error(error));
+        within_ttl(&option, response).await
     }
 
     async fn pre_vote(
@@ -260,7 +271,10 @@ impl RaftNetworkV2<TypeConfig> for Network {
         if self.factory.defers_campaign() {
             return Err(to_rpc_error(PeerError::Unreachable("a tiebreaker lets the others campaign first".into())));
         }
-        self.peer()?.pre_vote(request, option.hard_ttl()).await.map_err(|error| self.handle_error(error))
+
+        let peer = self.peer()?;
+        let response = peer.pre_vote(request.into(), option.hard_ttl()).map_err(|error| self.handle_error(error));
+        within_ttl(&option, response).await
     }
 
     async fn full_snapshot(
@@ -288,7 +302,9 @@ impl RaftNetworkV2<TypeConfig> for Network {
         if let Some(core) = self.factory.core.upgrade() {
             core.lease.revoke(request.from_leader().leader_id.term());
         }
-        self.peer()?.transfer_leader(request, option.hard_ttl()).await.map_err(to_rpc_error)
+
+        let peer = self.peer()?;
+        within_ttl(&option, peer.transfer_leader(request, option.hard_ttl()).map_err(to_rpc_error)).await
     }
 }
 
@@ -362,7 +378,6 @@ struct AppendStream {
     /// Permits for further requests.
     window: Semaphore,
     requests: AtomicU64,
-    in_flight: Mutex<InFlightAppends>,
     arrivals: Mutex<ArrivalRate>,
     /// No more requests will be sent.
     finished: AtomicBool,
@@ -375,7 +390,6 @@ impl AppendStream {
         Self {
             window: Semaphore::new(MAX_IN_FLIGHT),
             requests: AtomicU64::new(0),
-            in_flight: Mutex::new(InFlightAppends::new(Timing::from_profile(core.config.profile).max_redating())),
             arrivals: Mutex::default(),
             finished: AtomicBool::new(false),
             peer_handler: core.peer_handler.clone(),
@@ -386,15 +400,14 @@ impl AppendStream {
     /// Returns Raft's next request, merging a commit-only request into the following one where worthwhile.
     async fn next_request(&self, input: &mut (impl Stream<Item = Append> + Unpin)) -> Option<Append> {
         let mut request = input.next().await?;
-        if request.entries.is_empty() {
-            self.in_flight.lock().redate();
-            // Do not delay the commit index while a follower waits to apply a write that it forwarded.
-            if self.arrivals.lock().dense
-                && !self.peer_handler.has_forwarded_writes()
-                && let Ok(Some(next)) = rt::timeout(DENSE_INTERVAL / 2, input.next()).await
-            {
-                request = next;
-            }
+
+        // Do not delay the commit index while a follower waits to apply a write that it forwarded.
+        if request.entries.is_empty()
+            && self.arrivals.lock().dense
+            && !self.peer_handler.has_forwarded_writes()
+            && let Ok(Some(next)) = rt::timeout(DENSE_INTERVAL / 2, input.next()).await
+        {
+            request = next;
         }
 
         if !request.entries.is_empty() {
@@ -404,11 +417,15 @@ impl AppendStream {
         Some(request)
     }
 
+    /// Whether no more requests will be sent, and `answered` responses are all that are due.
+    fn is_complete(&self, answered: u64) -> bool {
+        self.finished.load(Ordering::Relaxed) && self.requests.load(Ordering::Relaxed) <= answered
+    }
+
     /// Records a request, or the end of the requests if `more` is false.
     fn record_request(&self, more: bool) {
         if more {
             self.requests.fetch_add(1, Ordering::Relaxed);
-            self.in_flight.lock().push(Instant::now());
             self.metrics.append_requests.inc();
         } else {
             self.finished.store(true, Ordering::Relaxed);
@@ -426,24 +443,20 @@ fn response_stream<'s>(
     Box::pin(futures::stream::unfold(Some((responses, requests, 0u64)), move |state| {
         let stream = stream.clone();
         async move {
-            let (mut responses, requests, mut answered) = state?;
+            let (mut responses, requests, answered) = state?;
             loop {
                 let before = stream.requests.load(Ordering::Relaxed);
                 let item = match rt::timeout(STALL_TIMEOUT, responses.next()).await {
-                    Ok(Some(item)) => item.map_err(to_rpc_error),
+                    Ok(Some(item)) => item.map(|response| response.map_err(Into::into)).map_err(to_rpc_error),
                     Ok(None) if stream.finished.load(Ordering::Relaxed) => return None,
                     Ok(None) => Err(RPCError::Unreachable(Unreachable::from_string("the peer closed the stream"))),
+                    // Raft reads a stream to its end even after closing it, and the peer may be gone.
+                    Err(_) if before <= answered && stream.is_complete(answered) => return None,
                     Err(_) if before <= answered => continue,
                     Err(_) => Err(RPCError::Unreachable(Unreachable::from_string("no response to appended entries"))),
                 };
 
                 stream.window.add_permits(1);
-                let deliver = stream.in_flight.lock().on_response(Instant::now());
-                if !deliver && matches!(item, Ok(Ok(_))) {
-                    answered += 1;
-                    continue;
-                }
-
                 let next = item.is_ok().then_some((responses, requests, answered + 1));
                 return Some((item, next));
             }

@@ -8,9 +8,8 @@ use std::task::{Poll, Waker};
 
 /// Dropping this drops the inner stream and ends it for the reader.
 ///
-/// Raft's request streams to one peer share one log position under one lock, and a transport reads them in its own
-/// task. A stream that outlived its responses would take entries from its successor, which would then wait forever for
-/// newer ones.
+/// A transport reads Raft's requests in its own task. A stream that outlived its responses could keep that task, and the
+/// lock on Raft's log reader, which the next stream to the same peer needs.
 pub(crate) struct RevocableStream<T>(Arc<Mutex<Option<Inner<T>>>>);
 
 struct Inner<T> {

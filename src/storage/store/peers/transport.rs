@@ -1,16 +1,17 @@
 //! The transport interface between members.
 
 use crate::peers::Window;
-use crate::raft::types::{Member, Membership, TypeConfig, Vote};
+use crate::raft::types::{LogId, Member, Membership, TypeConfig, Vote};
 use bytes::Bytes;
 use futures::Stream;
 use futures::future::BoxFuture;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, SnapshotResponse, StreamAppendError, TransferLeaderRequest, TransferLeaderResponse,
+    VoteResponse,
 };
 use raftsman_api::release::OutsideWindow;
 use raftsman_proto::v1::{Proposed, ReadIndexResponse, SnapshotChunk, SnapshotFile};
+use raftsman_raft::messages::{AppendReply, VoteRequest};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +23,7 @@ pub(crate) type BoxedStream<T> = Pin<Box<dyn Stream<Item = T> + Send>>;
 pub(crate) type Append = AppendEntriesRequest<TypeConfig>;
 
 /// A follower's response to one [`Append`] of a stream.
-pub(crate) type AppendResponse = StreamAppendResult<TypeConfig>;
+pub(crate) type AppendResponse = Result<Option<LogId>, StreamAppendError<TypeConfig>>;
 
 /// Why a request got no response. It may or may not have been executed.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -99,24 +100,12 @@ pub(crate) trait Peer: Send + Sync {
     ) -> Result<BoxedStream<Result<AppendResponse, PeerError>>, PeerError>;
 
     /// One append outside log replication: a heartbeat.
-    async fn append_once(
-        &self,
-        request: Append,
-        timeout: Duration,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, PeerError>;
+    async fn append_once(&self, request: Append, timeout: Duration) -> Result<AppendReply, PeerError>;
 
-    async fn vote(
-        &self,
-        request: VoteRequest<TypeConfig>,
-        timeout: Duration,
-    ) -> Result<VoteResponse<TypeConfig>, PeerError>;
+    async fn vote(&self, request: VoteRequest, timeout: Duration) -> Result<VoteResponse<TypeConfig>, PeerError>;
 
     /// Asks whether the vote would be granted, without changing any state.
-    async fn pre_vote(
-        &self,
-        request: VoteRequest<TypeConfig>,
-        timeout: Duration,
-    ) -> Result<VoteResponse<TypeConfig>, PeerError>;
+    async fn pre_vote(&self, request: VoteRequest, timeout: Duration) -> Result<VoteResponse<TypeConfig>, PeerError>;
 
     async fn transfer_leader(
         &self,

@@ -75,11 +75,6 @@ impl Timing {
         self.last_campaign()
     }
 
-    /// By how much Raft may overestimate the time at which a member last followed; see `peers::in_flight`.
-    pub(crate) fn max_redating(&self) -> Duration {
-        self.lease() / 8
-    }
-
     pub(crate) const fn from_profile(profile: Profile) -> Self {
         match profile {
             Profile::Lan => Self {
@@ -112,6 +107,10 @@ pub(crate) fn raft_config(config: &StoreConfig) -> Result<Config, openraft::Conf
         heartbeat_interval: millis(timing.heartbeat),
         election_timeout_min: millis(timing.election_min),
         election_timeout_max: millis(timing.election_max),
+        // `member::heartbeats` sends the heartbeats.
+        enable_tick: false,
+        // `member::election_timer` switches this.
+        enable_elect: false,
         // `peers::quorum_loss` does this instead.
         quorum_loss_probe_interval: None,
         enable_pre_vote: Some(true),
@@ -126,7 +125,7 @@ pub(crate) fn raft_config(config: &StoreConfig) -> Result<Config, openraft::Conf
         max_in_snapshot_log_to_keep: u64::MAX,
         replication_lag_threshold: config.snapshot_every * 4,
         purge_batch_size: (config.snapshot_every / 16).max(1),
-        backoff: "20ms 40ms ...80ms".into(),
+        backoff: Some("20ms 40ms ...80ms".into()),
         ..Config::default()
     }
     .validate()

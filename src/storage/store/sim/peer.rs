@@ -8,10 +8,9 @@ use crate::rt::{self, AbortHandle, Instant, spawn_in, true_time};
 use crate::sim::network::{Listener, SimNetwork};
 use bytes::Bytes;
 use futures::StreamExt;
-use openraft::raft::{
-    AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
-};
+use openraft::raft::{SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteResponse};
 use raftsman_proto::v1::{Proposed, ReadIndexResponse, SnapshotChunk, SnapshotFile};
+use raftsman_raft::messages::{AppendReply, VoteRequest};
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -245,33 +244,21 @@ impl Peer for SimPeer {
         })))
     }
 
-    async fn append_once(
-        &self,
-        request: Append,
-        timeout: Duration,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, PeerError> {
+    async fn append_once(&self, request: Append, timeout: Duration) -> Result<AppendReply, PeerError> {
         self.exchange("append once", AdmissionKind::Raft, timeout, request, |handler, request| async move {
             handler.append_once(request).await
         })
         .await
     }
 
-    async fn vote(
-        &self,
-        request: VoteRequest<TypeConfig>,
-        timeout: Duration,
-    ) -> Result<VoteResponse<TypeConfig>, PeerError> {
+    async fn vote(&self, request: VoteRequest, timeout: Duration) -> Result<VoteResponse<TypeConfig>, PeerError> {
         self.exchange("vote", AdmissionKind::Raft, timeout, request, |handler, request| async move {
             handler.vote(request).await
         })
         .await
     }
 
-    async fn pre_vote(
-        &self,
-        request: VoteRequest<TypeConfig>,
-        timeout: Duration,
-    ) -> Result<VoteResponse<TypeConfig>, PeerError> {
+    async fn pre_vote(&self, request: VoteRequest, timeout: Duration) -> Result<VoteResponse<TypeConfig>, PeerError> {
         self.exchange("pre-vote", AdmissionKind::Raft, timeout, request, |handler, request| async move {
             handler.pre_vote(request).await
         })

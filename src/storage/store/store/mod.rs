@@ -250,7 +250,7 @@ impl RaftStore {
             self.core.end(StoreError::Closed);
             let raft = raft.clone();
             // Shut down on Raft's own runtime, where its tasks run.
-            let stopping = self.runner.spawn(async move { raft.shutdown().await });
+            let stopping = self.runner.spawn(async move { raft.try_shutdown().await });
             match rt::timeout(SHUTDOWN_TIMEOUT, stopping).await {
                 Ok(Ok(Err(error))) => tracing::warn!(%error, "Raft did not stop cleanly"),
                 Ok(_) => {}

@@ -5,7 +5,7 @@ use crate::files::Tree;
 use crate::lineage;
 use crate::log::LogStorage;
 use crate::member::bootstrap::{BootstrapInfo, Start, discover};
-use crate::member::{Core, follow_leadership, pace_ticks};
+use crate::member::{Core, follow_leadership, switch_election_timer};
 use crate::peers::NetworkFactory;
 use crate::raft::StateMachine;
 use crate::raft::config::Timing;
@@ -40,12 +40,11 @@ pub(super) async fn run(
 ) {
     match start(&core, config, log, machine, tree.clone()).await {
         Ok(raft) => {
-            let timing = Timing::from_profile(core.config.profile);
             tokio::select! {
                 biased;
                 () = follow_leadership(core.clone(), raft.clone()) => {}
                 () = second_history::watch_masters(&core, tree) => {}
-                never = pace_ticks(&raft, core.peer_handler.contacts(), timing) => match never {},
+                never = switch_election_timer(&core, &raft) => match never {},
             }
         }
         Err(error) => core.end(error),
@@ -75,7 +74,6 @@ async fn start(
         .then(|| Instant::now() + Timing::from_profile(core.config.profile).lease());
 
     let raft = build_raft(core, config, &log, machine).await?;
-    raft.runtime_config().elect(no_vote_until.is_none());
     raft.run();
     let _ = core.raft.set(raft.clone());
     core.peer_handler.open(raft.clone(), no_vote_until.is_none());
@@ -90,11 +88,9 @@ async fn start(
 
     if let Some(no_vote_until) = no_vote_until {
         let core = core.clone();
-        let raft = raft.clone();
         rt::spawn(async move {
             rt::sleep_until(no_vote_until).await;
             if mode != StartMode::Rejoin || catch_up(&core, log).await {
-                raft.runtime_config().elect(true);
                 core.peer_handler.allow_votes();
             }
         });

@@ -128,8 +128,8 @@ enum Step {
     Reopen,
 }
 
-/// openraft forbids an empty batch, and a leader keeps the entries that it is sending. Only a stream that it has already
-/// abandoned can ask for others, and openraft takes an empty batch there for a heartbeat. The alternatives are worse: an error
+/// openraft forbids an empty batch, and a leader keeps the entries that it is sending. Should it ask for purged ones
+/// anyway, it takes an empty batch for a heartbeat. The alternatives are worse: an error
 /// stops the member, and later entries would be sent with the wrong predecessor.
 #[tokio::test]
 async fn purged_entries_are_never_replaced_by_later_ones() {

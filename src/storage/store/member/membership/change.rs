@@ -11,7 +11,8 @@ use crate::rt::{self, Instant, timeout, timeout_at};
 use openraft::ChangeMembers;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
-use openraft::raft::{Precondition, VoteRequest};
+use openraft::raft::Precondition;
+use raftsman_raft::messages::VoteRequest;
 use raftsman_state::Outcome;
 use raftsman_state::store::{ChangeError, ChangeOutcome, MemberChange, StoreError};
 use std::collections::BTreeMap;
@@ -183,7 +184,7 @@ impl Core {
         let request = {
             let metrics = raft.metrics();
             let metrics = metrics.borrow_watched();
-            VoteRequest::new(metrics.vote, metrics.last_applied)
+            VoteRequest { vote: metrics.vote, last_log_id: metrics.last_applied, overrides_lease: false }
         };
 
         let read_timeout = Timing::from_profile(self.config.profile).read;

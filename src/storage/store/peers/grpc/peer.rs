@@ -8,14 +8,13 @@ use crate::raft::types::TypeConfig;
 use crate::rt;
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
-use openraft::raft::{
-    AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
-};
+use openraft::raft::{SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteResponse};
 use raftsman_api::release::OutsideWindow;
 use raftsman_proto::v1::{
     DrainRequest, IdentityRequest, ProposeRequest, Proposed, RaftMessage, ReadIndexRequest, ReadIndexResponse,
     SnapshotChunk, SnapshotFile, SnapshotFiles,
 };
+use raftsman_raft::messages::{AppendReply, VoteRequest};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::future::{Future, ready};
@@ -166,11 +165,7 @@ impl Peer for GrpcPeer {
         Ok(Box::pin(responses.map(|response| decode(&response.map_err(from_status)?.payload).map_err(codec_error))))
     }
 
-    async fn append_once(
-        &self,
-        request: Append,
-        timeout: Duration,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, PeerError> {
+    async fn append_once(&self, request: Append, timeout: Duration) -> Result<AppendReply, PeerError> {
         let request = RaftMessage { payload: encode_bytes(&request).map_err(codec_error)? };
         match rt::timeout(timeout, self.heartbeat(request)).await {
             Ok(response) => {
@@ -181,21 +176,13 @@ impl Peer for GrpcPeer {
         }
     }
 
-    async fn vote(
-        &self,
-        request: VoteRequest<TypeConfig>,
-        timeout: Duration,
-    ) -> Result<VoteResponse<TypeConfig>, PeerError> {
+    async fn vote(&self, request: VoteRequest, timeout: Duration) -> Result<VoteResponse<TypeConfig>, PeerError> {
         let response = self.control().vote(self.message(&request, timeout)?).await;
         self.note_rejection(&response);
         decode_response(response)
     }
 
-    async fn pre_vote(
-        &self,
-        request: VoteRequest<TypeConfig>,
-        timeout: Duration,
-    ) -> Result<VoteResponse<TypeConfig>, PeerError> {
+    async fn pre_vote(&self, request: VoteRequest, timeout: Duration) -> Result<VoteResponse<TypeConfig>, PeerError> {
         let response = self.control().pre_vote(self.message(&request, timeout)?).await;
         self.note_rejection(&response);
         decode_response(response)

@@ -1,10 +1,11 @@
-//! Suspends openraft's ticker while no election can be due.
+//! Switches openraft's election timer on only while this member may campaign by it.
 //!
-//! The ticker fires six times per heartbeat interval, and a tick only sends a leader's heartbeat and checks the election
-//! timer. `member::heartbeats` does the former, and `member::campaign` starts a follower's first campaign. So a leader
-//! never ticks, and a follower only once it has had no request from its leader for the lease plus the longest election
-//! timeout. Votes and leases compare clocks and do not depend on ticks.
+//! `member::campaign` starts a follower's first campaign, and the timer would preempt its turns. So a follower's timer
+//! runs only once it has had no request from its leader for the lease plus the longest election timeout. A leader's
+//! never runs, nor that of a member that does not vote yet or has stopped serving. Votes and leases compare clocks and
+//! do not depend on the timer.
 
+use crate::member::Core;
 use crate::peers::LeaderContacts;
 use crate::raft::config::Timing;
 use crate::raft::types::Raft;
@@ -27,8 +28,8 @@ enum Role {
     Other,
 }
 
-/// The time until the ticker is needed, unless the role changes first; `None` if it is never needed.
-fn time_until_ticks(role: Role, timing: Timing) -> Option<Duration> {
+/// The time until the timer is needed, unless the role changes first; `None` if it is never needed.
+fn time_until_needed(role: Role, timing: Timing) -> Option<Duration> {
     match role {
         Role::Leader => None,
         Role::Follower { since_contact, has_lease: true } => Some(timing.last_campaign().saturating_sub(since_contact)),
@@ -37,28 +38,36 @@ fn time_until_ticks(role: Role, timing: Timing) -> Option<Duration> {
     }
 }
 
-/// Switches the ticker on and off.
-pub(crate) async fn pace_ticks(raft: &Raft, contacts: &LeaderContacts, timing: Timing) -> Infallible {
+/// Switches the timer on and off.
+pub(crate) async fn switch_election_timer(core: &Core, raft: &Raft) -> Infallible {
+    let timing = Timing::from_profile(core.config.profile);
+    let contacts = core.peer_handler.contacts();
     let mut metrics = raft.server_metrics();
-    let mut was_ticking = None;
+    let mut can_vote = core.peer_handler.watch_can_vote();
+    let mut ended = core.ended.subscribe();
 
     loop {
-        let until_ticks = time_until_ticks(role(raft, contacts), timing);
-        let is_ticking = until_ticks == Some(Duration::ZERO);
-        if was_ticking.replace(is_ticking) != Some(is_ticking) {
-            raft.runtime_config().tick(is_ticking);
+        let may_campaign = *can_vote.borrow_and_update() && ended.borrow_and_update().is_none();
+        let until_needed = time_until_needed(role(raft, contacts), timing).filter(|_| may_campaign);
+        let is_on = until_needed == Some(Duration::ZERO);
+        if raft.runtime_config().is_elect_enabled() != is_on {
+            raft.runtime_config().elect(is_on);
         }
 
-        // Each heartbeat postpones the timer, so that it never wakes the thread while they arrive.
-        let wait = until_ticks.filter(|_| !is_ticking).unwrap_or(timing.heartbeat);
+        // Each heartbeat postpones this wait, so that it never wakes the thread while they arrive.
+        let wait = until_needed.filter(|_| !is_on).unwrap_or(timing.heartbeat);
         let stopped = tokio::select! {
             biased;
             changed = metrics.changed() => changed.is_err(),
+            // Their senders live as long as `core`.
+            _ = can_vote.changed() => false,
+            _ = ended.changed() => false,
             () = contacts.transfer_recorded() => false,
-            _ = rt::timeout(wait, contacts.next_heartbeat()), if until_ticks.is_some() => false,
+            _ = rt::timeout(wait, contacts.next_heartbeat()), if until_needed.is_some() => false,
         };
         if stopped {
-            return std::future::pending().await;
+            // That Raft has stopped is reported elsewhere.
+            std::future::pending::<()>().await;
         }
     }
 }
@@ -86,12 +95,12 @@ mod tests {
     use crate::config::Profile;
 
     #[test]
-    fn ticker_starts_after_the_last_turn_or_soon_after_a_transfer() {
+    fn timer_starts_after_the_last_turn_or_soon_after_a_transfer() {
         let timing = Timing::from_profile(Profile::Lan);
         let follower = |ms, has_lease| Role::Follower { since_contact: Duration::from_millis(ms), has_lease };
         let roles = [follower(20, true), follower(400, true), follower(20, false), Role::Other, Role::Leader];
 
-        let waits = roles.map(|role| time_until_ticks(role, timing).map(|wait| wait.as_millis()));
+        let waits = roles.map(|role| time_until_needed(role, timing).map(|wait| wait.as_millis()));
 
         assert_eq!(waits, [Some(300), Some(0), Some(60), Some(0), None]);
     }
