@@ -81,7 +81,7 @@ fn find(text: &str, key: &str) -> Result<Option<String>, EnvSyntaxError> {
 mod tests {
     use super::*;
     use rand::rngs::StdRng;
-    use rand::{Rng as _, SeedableRng as _};
+    use rand::{RngExt as _, SeedableRng as _};
 
     #[test]
     fn values_are_read_as_a_shell_reads_single_quotes() {

@@ -15,7 +15,6 @@ use raftsman_node_host::state_dir;
 use raftsman_node_monitoring::metrics::OperationMetrics;
 use raftsman_util::error::error_chain;
 use raftsman_util::panic_guard::try_catch_async;
-use rand::Rng;
 use std::net::SocketAddr;
 use std::os::fd::AsFd;
 use std::sync::Arc;
@@ -113,7 +112,7 @@ impl Client {
     pub async fn run(&mut self, shutdown: CancellationToken) {
         let mut rotation = Rotation {
             last: None,
-            index: rand::rng().random_range(0..self.masters().len().max(1)),
+            index: rand::random_range(0..self.masters().len().max(1)),
             is_reversed: rand::random(),
         };
 

@@ -120,11 +120,11 @@ fn test() {
 async fn set_up_interface() {
     let (connection, handle, _) = rtnetlink::new_connection().unwrap();
     tokio::spawn(connection);
-    handle.link().set(LinkUnspec::new_with_index(1).up().build()).execute().await.unwrap();
+    handle.link().set(LinkUnspec::new_with_ifindex(1).up().build()).execute().await.unwrap();
     handle.link().add(LinkBridge::new("up0").up().build()).execute().await.unwrap();
-    let mut links = handle.link().get().match_name("up0".to_owned()).execute();
+    let mut links = handle.link().dump().match_name("up0").execute();
     let index = links.try_next().await.unwrap().unwrap().header.index;
-    handle.address().add(index, NODE_IP.parse().unwrap(), 24).execute().await.unwrap();
+    handle.address().add_ip(index, NODE_IP.parse().unwrap(), 24).execute().await.unwrap();
 }
 
 struct ReportReceiver(mpsc::UnboundedReceiver<Received>);

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use p521::ecdsa::signature::Signer as _;
-use p521::elliptic_curve::rand_core::OsRng;
+use p521::elliptic_curve::Generate as _;
 use p521::pkcs8::{EncodePrivateKey as _, EncodePublicKey as _};
 use pem::{EncodeConfig, LineEnding, Pem};
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
@@ -75,13 +75,13 @@ fn generate_ed25519() -> KeyAndStub {
 }
 
 fn generate_rsa(bits: usize) -> KeyAndStub {
-    let key = rsa::RsaPrivateKey::new(&mut OsRng, bits).map_err(stringify)?;
+    let key = rsa::PrivateKey::new(&mut rand::rng(), bits).map_err(stringify)?;
     with_stub(&KeyPair::try_from(key.to_pkcs8_der().map_err(stringify)?.as_bytes()).map_err(stringify)?)
 }
 
 /// Encoded by hand: rcgen supports P-521 only with a different crypto backend.
 fn generate_p521() -> KeyAndStub {
-    let key = p521::SecretKey::random(&mut OsRng);
+    let key = p521::SecretKey::try_generate().map_err(stringify)?;
     let public = key.public_key().to_public_key_der().map_err(stringify)?;
 
     let info = yasna::construct_der(|info| {

@@ -6,7 +6,7 @@ use crate::fencing::LeaseTracker;
 use raftsman_api::fencing::FencingPolicy;
 use raftsman_runtime::interface::FencingLease;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::time::Duration;

@@ -11,7 +11,7 @@ use raftsman_api::fencing::{FencingPolicy, Witness, WitnessSet, confirms_silence
 use raftsman_api::heartbeat::{self, MIN_INTERVAL};
 use raftsman_runtime::interface::FencingLease;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

@@ -17,7 +17,7 @@ use raftsman_node_volumes as volumes;
 use raftsman_runtime::interface::ResolvedImage;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 use std::net::{IpAddr, Ipv4Addr};
 
