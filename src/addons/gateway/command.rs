@@ -98,7 +98,7 @@ async fn serve_gateway(options: Options, build_client: BuildClient) -> anyhow::R
     }
 
     // This only fails if a provider is already installed, which works as well.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = rustls::crypto::CryptoProvider::clone(&raftsman_util::tls::provider()).install_default();
 
     let cpus = || std::thread::available_parallelism().map_or(1, usize::from);
     let workers = options.workers.map_or_else(cpus, usize::from);

@@ -9,6 +9,7 @@
 
 pub mod certificate;
 mod command;
+mod header_value;
 pub mod plan;
 pub mod serve;
 mod status;

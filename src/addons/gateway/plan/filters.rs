@@ -1,5 +1,6 @@
 //! Translates route matches and filters for the routing table. Anything unsupported is an error, never skipped.
 
+use crate::header_value::utf8_value;
 use crate::plan::gateway_api::{
     CorsFilter, Filter, GrpcMethod, HeaderModifier, MethodMatch, PathModifier, RequestMirror, RouteMatch, ValueMatch,
 };
@@ -139,7 +140,7 @@ fn header_name(text: &str) -> Result<HeaderName, RuleError> {
 }
 
 fn header_value(text: &str) -> Result<HeaderValue, RuleError> {
-    text.parse().map_err(|_| RuleError::HeaderValue(text.to_owned()))
+    utf8_value(text).map_err(|_| RuleError::HeaderValue(text.to_owned()))
 }
 
 fn header_changes(modifier: &HeaderModifier) -> Result<Vec<HeaderChange>, RuleError> {

@@ -4,8 +4,8 @@ use crate::serve::policy::Timeouts;
 use crate::serve::request_guard::RequestGuard;
 use crate::serve::upstream::PooledConnection;
 use bytes::Bytes;
-use http::Version;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
+use std::error::Error as _;
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -13,13 +13,23 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Sleep;
 
+/// Converts an error of the body that is read into one of the body that is sent.
+///
+/// hyper resets an HTTP/2 stream with the reason that it finds in an error's sources. NO_ERROR must not be passed on,
+/// because some peers take it for the end of the body, which would then look complete.
+pub fn forwarded_error(error: hyper::Error) -> io::Error {
+    let reason = error.source().and_then(|source| source.downcast_ref::<h2::Error>()?.reason());
+
+    if reason == Some(h2::Reason::NO_ERROR) { io::ErrorKind::UnexpectedEof.into() } else { io::Error::other(error) }
+}
+
 /// The body sent to a backend.
 #[derive(Debug)]
 pub enum RequestBody {
     /// `None` if the body is empty or already sent.
     Buffered(Option<Bytes>),
-    /// Streamed from a client of this HTTP version, with a meter if the route has policies.
-    Stream(Incoming, Version, Option<Box<UploadMeter>>),
+    /// Streamed from a client, with a meter if the route has policies.
+    Stream(Incoming, Option<Box<UploadMeter>>),
 }
 
 /// Enforces the size limit of a streamed request body, and reports its progress.
@@ -50,7 +60,7 @@ pub struct Upload(Option<watch::Receiver<bool>>);
 impl Upload {
     pub fn of(body: &RequestBody) -> Self {
         match body {
-            RequestBody::Stream(_, _, Some(meter)) => Self(Some(meter.progress.subscribe())),
+            RequestBody::Stream(_, Some(meter)) => Self(Some(meter.progress.subscribe())),
             _ => Self(None),
         }
     }
@@ -81,20 +91,15 @@ impl Body for RequestBody {
     fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
         match self.get_mut() {
             Self::Buffered(bytes) => Poll::Ready(bytes.take().map(|bytes| Ok(Frame::data(bytes)))),
-            Self::Stream(body, version, meter) => {
-                let frame = ready!(Pin::new(&mut *body).poll_frame(context));
-
-                // hyper reports RST_STREAM with NO_ERROR as the end of the body, which would then look complete.
-                if frame.is_none() && *version == Version::HTTP_2 && !body.is_end_stream() {
-                    return Poll::Ready(Some(Err(io::ErrorKind::UnexpectedEof.into())));
-                }
+            Self::Stream(body, meter) => {
+                let frame = ready!(Pin::new(body).poll_frame(context));
 
                 if let (Some(Ok(frame)), Some(meter)) = (&frame, meter)
                     && let Err(error) = meter.add(frame.data_ref().map_or(0, |data| data.len() as u64))
                 {
                     return Poll::Ready(Some(Err(error)));
                 }
-                Poll::Ready(frame.map(|frame| frame.map_err(io::Error::other)))
+                Poll::Ready(frame.map(|frame| frame.map_err(forwarded_error)))
             }
         }
     }

@@ -1,5 +1,6 @@
 //! Request handler: routes a request, applies policies and filters, and forwards it.
 
+use crate::header_value::utf8_value;
 use crate::plan::matching::RequestInfo;
 use crate::plan::normalize;
 use crate::plan::route::{HeaderChange, PathChange, Route, WeightedBackend};
@@ -148,7 +149,7 @@ fn redirect_response(
 ) -> Response<ResponseBody> {
     let mut response = local_response(guard, status, "");
 
-    if let Ok(location) = HeaderValue::try_from(location) {
+    if let Ok(location) = utf8_value(location) {
         response.headers_mut().insert(header::LOCATION, location);
     }
     HeaderChange::apply(&route.response_headers, response.headers_mut());
@@ -210,7 +211,7 @@ impl Exchange<'_> {
 
         let (mut parts, body) = request.into_parts();
         let may_repeat = is_idempotent(&parts.method) || !self.route.mirrors.is_empty();
-        let mut body = match buffer_if_small(may_repeat, RequestBody::Stream(body, parts.version, None)).await {
+        let mut body = match buffer_if_small(may_repeat, RequestBody::Stream(body, None)).await {
             Ok(body) => body,
             Err(_) => return failure_response(guard, ForwardError::InvalidBody),
         };
@@ -227,7 +228,7 @@ impl Exchange<'_> {
             options.preference = decision.preference;
             HeaderChange::apply(&decision.certificate_headers, &mut parts.headers);
             HeaderChange::apply(&decision.request_headers, &mut parts.headers);
-            if let RequestBody::Stream(_, _, meter) = &mut body {
+            if let RequestBody::Stream(_, meter) = &mut body {
                 *meter = Some(Box::new(UploadMeter::new(policies.max_body_bytes)));
             }
         }

@@ -1,6 +1,6 @@
 //! A connection to a backend, of either HTTP version.
 
-use crate::serve::body::RequestBody;
+use crate::serve::body::{RequestBody, forwarded_error};
 use crate::serve::{http1, http2};
 use bytes::Bytes;
 use http::{Request, Response, response};
@@ -8,7 +8,7 @@ use hyper::body::{Body, Frame, Incoming, SizeHint};
 use hyper::client::conn::TrySendError;
 use std::io;
 use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 /// The protocol with which a request is sent to a backend.
@@ -110,14 +110,9 @@ impl Body for Sender {
     type Error = io::Error;
 
     fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
-        let Self { body: Some(body), channel } = self.get_mut() else { return Poll::Ready(None) };
-        let frame = ready!(Pin::new(&mut *body).poll_frame(context));
+        let Some(body) = &mut self.get_mut().body else { return Poll::Ready(None) };
 
-        // hyper reports RST_STREAM with NO_ERROR as the end of the body, which would then look complete.
-        if frame.is_none() && matches!(channel, Channel::Http2(_)) && !body.is_end_stream() {
-            return Poll::Ready(Some(Err(io::ErrorKind::UnexpectedEof.into())));
-        }
-        Poll::Ready(frame.map(|frame| frame.map_err(io::Error::other)))
+        Pin::new(body).poll_frame(context).map_err(forwarded_error)
     }
 
     fn is_end_stream(&self) -> bool {

@@ -1,5 +1,6 @@
 //! Everything that the annotations of one Ingress ask for.
 
+use crate::header_value::utf8_value;
 use crate::plan::annotations::is_snippet;
 use crate::plan::cache::NamespacedName;
 use crate::plan::ingress::external_auth::{self, Scope};
@@ -179,7 +180,7 @@ impl Options {
 }
 
 fn header_value(text: &str) -> Result<HeaderValue, String> {
-    let value = HeaderValue::from_str(text).ok().filter(|_| !text.contains('$'));
+    let value = utf8_value(text).ok().filter(|_| !text.contains('$'));
     value.ok_or_else(|| "must not contain variables or control characters".to_owned())
 }
 

@@ -1,5 +1,6 @@
 //! Basic authentication (RFC 7617). Hashes are computed off the workers, and correct passwords are remembered.
 
+use crate::header_value::utf8_value;
 use crate::serve::policy::decision::LocalResponse;
 use crate::serve::policy::hash_queue::{HashQueue, Requester};
 use crate::serve::policy::{BasicAuth, PasswordHash};
@@ -17,8 +18,7 @@ const MAX_CACHED_PASSWORDS: usize = 4096;
 impl BasicAuth {
     pub(super) fn challenge(&self) -> HeaderValue {
         let realm = self.realm.replace('\\', r"\\").replace('"', "\\\"");
-        HeaderValue::try_from(format!("Basic realm=\"{realm}\""))
-            .unwrap_or_else(|_| HeaderValue::from_static("Basic realm=\"\""))
+        utf8_value(format!("Basic realm=\"{realm}\"")).unwrap_or_else(|_| HeaderValue::from_static("Basic realm=\"\""))
     }
 }
 

@@ -1,5 +1,6 @@
 //! Cross-origin resource sharing.
 
+use crate::header_value::utf8_value;
 use crate::plan::route::HeaderChange;
 use crate::serve::policy::Cors;
 use crate::serve::policy::template::Variables;
@@ -35,7 +36,7 @@ impl Cors {
             if !self.nginx && self.credentials && items.iter().any(|item| item == "*") {
                 return instead_of_all;
             }
-            HeaderValue::try_from(items.join(", ")).ok().filter(|value| !value.is_empty())
+            utf8_value(items.join(", ")).ok().filter(|value| !value.is_empty())
         };
 
         set(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);

@@ -1,5 +1,6 @@
 //! Applies a route's policies to a request, in nginx's order: redirects, limits, then access control.
 
+use crate::header_value::utf8_value;
 use crate::plan::matching::RequestInfo;
 use crate::plan::route::{HeaderChange, Route};
 use crate::serve::client::Client;
@@ -65,7 +66,7 @@ impl Decision {
         if let Some(AffinityCookie { name, attributes }) = &self.cookie
             && let Some(id) = pod.map(endpoint_id)
             && self.preference != Some(Preference::Endpoint(id))
-            && let Ok(cookie) = HeaderValue::try_from(format!("{name}={id:016x}{attributes}"))
+            && let Ok(cookie) = utf8_value(format!("{name}={id:016x}{attributes}"))
         {
             headers.append(header::SET_COOKIE, cookie);
         }

@@ -1,5 +1,6 @@
 //! External authentication, with the request headers that ingress-nginx sends.
 
+use crate::header_value::utf8_value;
 use crate::plan::matching::RequestInfo;
 use crate::plan::normalize;
 use crate::plan::route::HeaderChange;
@@ -129,11 +130,11 @@ impl PolicyContext<'_> {
             ("x-forwarded-for", request.client.to_string()),
             ("x-real-ip", request.client.to_string()),
         ] {
-            parts.headers.insert(name, HeaderValue::try_from(value).ok()?);
+            parts.headers.insert(name, utf8_value(value).ok()?);
         }
 
         for (name, value) in &auth.request_headers {
-            parts.headers.insert(name, HeaderValue::try_from(value.render(request)).ok()?);
+            parts.headers.insert(name, utf8_value(value.render(request)).ok()?);
         }
 
         Some(parts)

@@ -24,7 +24,7 @@ fn template(text: &str) -> Template {
 async fn auth_server() -> FakePod {
     FakePod::start(|request| {
         let headers = request.headers();
-        let is_forged = headers.values().any(|value| value.to_str().unwrap().contains("forged"));
+        let is_forged = headers.values().any(|value| String::from_utf8_lossy(value.as_bytes()).contains("forged"));
         let status = if is_forged { "418" } else { headers["cookie"].to_str().unwrap() };
         let response = Response::builder().status(status).header("set-cookie", "s=1");
         let response = response.header("x-user", "ann").header("x-url", &headers["x-original-url"]);
@@ -101,6 +101,17 @@ async fn the_authentication_server_decides_and_names_the_user() {
     assert!(seen.contains("x-user: ann\n") && seen.contains("x-url: http://a.com/a?b\n"), "{seen}");
     assert!(!seen.contains("root"), "{seen}");
     assert_eq!(response.headers()["set-cookie"], "s=1");
+
+    proxy.stop(Duration::from_secs(5)).await;
+}
+
+#[tokio::test]
+async fn a_path_outside_ascii_reaches_the_authentication_server() {
+    let pod = FakePod::echo().await;
+    let server = auth_server().await;
+    let proxy = start_with_external_auth(&pod, &server, None, "http://$host/check");
+
+    assert_eq!(status(&proxy, Request::get("/a/büro").header("cookie", "403")).await, 403);
 
     proxy.stop(Duration::from_secs(5)).await;
 }

@@ -122,6 +122,30 @@ async fn clients_that_do_not_read_hold_up_no_other() {
 }
 
 #[tokio::test]
+async fn a_reset_without_an_error_code_reaches_the_client_as_an_error() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let proxy = proxy_for(&listener);
+
+    let socket = TcpStream::connect(proxy.listener_configs[0].address).await.unwrap();
+    let (mut client, connection) = h2::client::handshake(socket).await.unwrap();
+    tokio::spawn(connection);
+    let (response, _) = client.send_request(Request::get("http://a.com/").body(()).unwrap(), true).unwrap();
+
+    let mut backend = h2::server::handshake(listener.accept().await.unwrap().0).await.unwrap();
+    let (_, mut responder) = backend.accept().await.unwrap().unwrap();
+    tokio::spawn(async move { backend.accept().await.map(drop) });
+    let mut sent = responder.send_response(Response::new(()), false).unwrap();
+
+    let mut received = timeout(DEADLINE, response).await.unwrap().unwrap().into_body();
+    sent.send_reset(h2::Reason::NO_ERROR);
+
+    let error = timeout(DEADLINE, received.data()).await.unwrap().unwrap().unwrap_err();
+    assert_eq!(error.reason(), Some(h2::Reason::INTERNAL_ERROR));
+
+    proxy.stop(Duration::from_secs(5)).await;
+}
+
+#[tokio::test]
 async fn response_is_complete_only_after_end_stream() {
     let settings: &[u8] = b"\0\0\0\x04\0\0\0\0\0";
     let status_200: &[u8] = b"\0\0\x01\x01\x04\0\0\0\x01\x88";

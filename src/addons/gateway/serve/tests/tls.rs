@@ -50,7 +50,7 @@ fn status(response: Option<Response<String>>) -> Option<u16> {
 
 /// A pod that serves TLS, and responds with the SNI and the HTTP version.
 async fn tls_pod(key: Arc<CertifiedKey>, clients: Option<ClientCa>) -> FakePod {
-    let builder = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let builder = ServerConfig::builder_with_provider(raftsman_util::tls::provider());
     let builder = builder.with_safe_default_protocol_versions().unwrap();
     let builder =
         builder.with_client_cert_verifier(clients.map_or_else(WebPkiClientVerifier::no_client_auth, |ca| ca.verifier));
