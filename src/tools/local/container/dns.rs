@@ -41,7 +41,7 @@ fn nameserver(line: &str) -> Option<Ipv4Addr> {
 async fn start_relay(resolver: SocketAddr, resolv_conf: &str) -> anyhow::Result<()> {
     let (connection, netlink, _) = rtnetlink::new_connection()?;
     tokio::spawn(connection);
-    netlink.address().add(LOOPBACK_INDEX, RELAY_IP.into(), 32).replace().execute().await?;
+    netlink.address().replace_ip(LOOPBACK_INDEX, RELAY_IP.into(), 32).execute().await?;
 
     let udp_socket = UdpSocket::bind((RELAY_IP, DNS_PORT)).await?;
     let tcp_proxy = TcpProxy::start(TcpListener::bind((RELAY_IP, DNS_PORT)).await?, vec![resolver]);

@@ -2,24 +2,27 @@
 
 use crate::net::namespace::enter;
 use crate::plan::{LocalCluster, LocalHost};
-use futures::TryStreamExt;
+use futures::{Stream, TryStreamExt};
 use ipnet::IpNet;
 use raftsman_util::error::error_chain;
 use rtnetlink::packet_route::AddressFamily;
-use rtnetlink::packet_route::address::AddressHeaderFlags;
+use rtnetlink::packet_route::address::AddressFlags;
 use rtnetlink::packet_route::link::{InfoData, InfoKind, InfoVeth, LinkAttribute, LinkFlags, LinkInfo, LinkMessage};
 use rtnetlink::packet_route::route::{RouteAddress, RouteAttribute, RouteMessage};
-use rtnetlink::{Handle, LinkBridge, LinkUnspec, RouteMessageBuilder};
+use rtnetlink::{AddressMessageBuilder, Handle, LinkBridge, LinkUnspec, RouteMessageBuilder};
 use std::fs::File;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 /// The name of the host's end of the veth pair.
 const HOST_INTERFACE: &str = "eth0";
 /// Prefix length of the bridge's IPv6 range.
 const IPV6_PREFIX_LEN: u8 = 64;
+const DUMP_ATTEMPTS: u32 = 50;
+const DUMP_RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// A failed netlink operation.
 #[derive(Debug, thiserror::Error)]
@@ -62,7 +65,24 @@ fn failed(operation: String) -> impl FnOnce(rtnetlink::Error) -> LinksError {
 }
 
 fn is_errno(error: &rtnetlink::Error, errno: i32) -> bool {
-    matches!(error, rtnetlink::Error::NetlinkError(message) if message.raw_code() == -errno)
+    matches!(error, rtnetlink::Error::NetlinkError(message) if message.to_io().raw_os_error() == Some(errno))
+}
+
+/// Collects a dump. Repeats one that a concurrent change has interrupted, for example another cluster's start, because it
+/// may lack entries.
+async fn collect_dump<T, S>(start: impl Fn() -> S) -> Result<Vec<T>, rtnetlink::Error>
+where
+    S: Stream<Item = Result<T, rtnetlink::Error>>,
+{
+    for _ in 1..DUMP_ATTEMPTS {
+        match start().try_collect().await {
+            Err(rtnetlink::Error::IncompleteDump) => {}
+            result => return result,
+        }
+        tokio::time::sleep(DUMP_RETRY_DELAY).await;
+    }
+
+    start().try_collect().await
 }
 
 /// A locally administered MAC address derived from the IP address, so that a recreated host matches its neighbours' ARP
@@ -74,7 +94,7 @@ fn mac(ip: Ipv4Addr) -> Vec<u8> {
 /// A netlink connection in one namespace.
 pub struct Links {
     handle: Handle,
-    task: tokio::task::JoinHandle<()>,
+    task: tokio::task::AbortHandle,
 }
 
 impl Drop for Links {
@@ -88,7 +108,7 @@ impl Links {
     pub fn new() -> Result<Self, LinksError> {
         let socket = |error: io::Error| LinksError { operation: "netlink".to_owned(), source: error.into() };
         let (connection, handle, _) = rtnetlink::new_connection().map_err(socket)?;
-        Ok(Self { handle, task: tokio::spawn(connection) })
+        Ok(Self { handle, task: tokio::spawn(connection).abort_handle() })
     }
 
     /// Connects in a pinned namespace. A thread enters it to open the socket, which stays bound to that namespace.
@@ -110,7 +130,7 @@ impl Links {
 
         let opened = receiver.await.map_err(|error| link_error(io::Error::other(error).into()))?;
         let (connection, handle, _) = opened.map_err(link_error)?;
-        Ok(Self { handle, task: tokio::spawn(connection) })
+        Ok(Self { handle, task: tokio::spawn(connection).abort_handle() })
     }
 
     /// The destinations of this machine's routes.
@@ -126,9 +146,7 @@ impl Links {
 
         let mut used = Vec::new();
         for family in [AddressFamily::Inet, AddressFamily::Inet6] {
-            let mut filter = RouteMessage::default();
-            filter.header.address_family = family;
-            let routes = self.handle.route().get(filter).execute().try_collect::<Vec<RouteMessage>>().await;
+            let routes = collect_dump(|| self.handle.route().dump().match_family(family).execute()).await;
             used.extend(routes.map_err(failed("list routes".to_owned()))?.iter().filter_map(destination));
         }
 
@@ -136,7 +154,7 @@ impl Links {
     }
 
     async fn find(&self, name: &str) -> Result<Option<LinkMessage>, LinksError> {
-        match self.handle.link().get().match_name(name.to_owned()).execute().try_next().await {
+        match self.handle.link().dump().match_name(name).execute().try_next().await {
             Ok(link) => Ok(link),
             Err(error) if is_errno(&error, libc::ENODEV) => Ok(None),
             Err(error) => Err(failed(format!("look up interface {name}"))(error)),
@@ -148,15 +166,16 @@ impl Links {
     }
 
     async fn add_ipv4(&self, index: u32, name: &str, ip: Ipv4Addr, prefix_len: u8) -> Result<(), LinksError> {
-        let request = self.handle.address().add(index, IpAddr::V4(ip), prefix_len).replace();
+        let request = self.handle.address().replace_ip(index, IpAddr::V4(ip), prefix_len);
         request.execute().await.map_err(failed(format!("add to interface {name} the address {ip}/{prefix_len}")))
     }
 
     /// Adds an IPv6 address without duplicate address detection: nothing else assigns addresses on the bridge.
     async fn add_ipv6(&self, index: u32, name: &str, ip: Option<Ipv6Addr>) -> Result<(), LinksError> {
         let Some(ip) = ip else { return Ok(()) };
-        let mut request = self.handle.address().add(index, IpAddr::V6(ip), IPV6_PREFIX_LEN).replace();
-        request.message_mut().header.flags |= AddressHeaderFlags::Nodad;
+
+        let address = AddressMessageBuilder::<Ipv6Addr>::new().ifindex(index).address(ip, IPV6_PREFIX_LEN);
+        let request = self.handle.address().replace(address.flags(AddressFlags::NoDad).build());
         request.execute().await.map_err(failed(format!("add to interface {name} the address {ip}/{IPV6_PREFIX_LEN}")))
     }
 
@@ -176,7 +195,7 @@ impl Links {
             source: LinkFailure::NotCreated,
         })?;
 
-        self.set(LinkUnspec::new_with_index(index).up().build(), format!("bring up bridge {name}")).await?;
+        self.set(LinkUnspec::new_with_ifindex(index).up().build(), format!("bring up bridge {name}")).await?;
         self.add_ipv4(index, &name, cluster.gateway(), cluster.subnet.prefix_len()).await?;
         self.add_ipv6(index, &name, cluster.ipv6_for(cluster.gateway())).await?;
 
@@ -208,7 +227,7 @@ impl Links {
         let Some(link) = self.find(&outer).await? else {
             return Err(LinksError { operation: format!("create interface {outer}"), source: LinkFailure::NotCreated });
         };
-        let mut message = LinkUnspec::new_with_index(link.header.index).controller(bridge);
+        let mut message = LinkUnspec::new_with_ifindex(link.header.index).controller(bridge);
         if created {
             message = message.up();
         }
@@ -237,7 +256,7 @@ impl Links {
         link.attributes.push(LinkAttribute::IfName(outer.to_owned()));
         link.attributes.push(LinkAttribute::LinkInfo(vec![
             LinkInfo::Kind(InfoKind::Veth),
-            LinkInfo::Data(InfoData::Veth(InfoVeth::Peer(peer))),
+            LinkInfo::Data(InfoData::Veth(vec![InfoVeth::Peer(peer)])),
         ]));
 
         self.handle.link().add(link).execute().await.map_err(failed(operation))
@@ -250,14 +269,14 @@ impl Links {
                 return Err(LinksError { operation: format!("interface {name}"), source: LinkFailure::NotFound });
             };
             let index = link.header.index;
-            self.set(LinkUnspec::new_with_index(index).up().build(), format!("bring up interface {name}")).await?;
+            self.set(LinkUnspec::new_with_ifindex(index).up().build(), format!("bring up interface {name}")).await?;
             if name == HOST_INTERFACE {
                 self.add_ipv4(index, name, ip, prefix_len).await?;
             }
         }
 
-        let route = RouteMessageBuilder::<Ipv4Addr>::new().gateway(gateway).build();
-        let request = self.handle.route().add(route).replace();
+        let route = RouteMessageBuilder::<Ipv4Addr>::new_static().gateway(gateway).build();
+        let request = self.handle.route().replace(route);
         request.execute().await.map_err(failed(format!("add default route via {gateway}")))
     }
 
@@ -266,7 +285,7 @@ impl Links {
         let Some(link) = self.find(name).await? else {
             return Err(LinksError { operation: format!("interface {name}"), source: LinkFailure::NotStarted });
         };
-        let message = LinkUnspec::new_with_index(link.header.index);
+        let message = LinkUnspec::new_with_ifindex(link.header.index);
         let message = if connected { message.up() } else { message.down() };
         let state = if connected { "up" } else { "down" };
         self.set(message.build(), format!("bring interface {name} {state}")).await
@@ -292,8 +311,9 @@ impl Links {
 
     /// The names of all interfaces with this prefix.
     pub async fn names(&self, prefix: &str) -> Result<Vec<String>, LinksError> {
-        let all: Vec<LinkMessage> =
-            self.handle.link().get().execute().try_collect().await.map_err(failed("list interfaces".to_owned()))?;
+        let all = collect_dump(|| self.handle.link().dump().execute()).await;
+        let all = all.map_err(failed("list interfaces".to_owned()))?;
+
         let name = |link: LinkMessage| {
             link.attributes.into_iter().find_map(|attribute| match attribute {
                 LinkAttribute::IfName(name) => Some(name),
@@ -304,9 +324,33 @@ impl Links {
     }
 
     async fn delete(&self, index: u32, name: &str) -> Result<(), LinksError> {
-        match self.handle.link().del(index).execute().await {
+        match self.handle.link().del_ifindex(index).execute().await {
             Err(error) if !is_errno(&error, libc::ENODEV) => Err(failed(format!("remove interface {name}"))(error)),
             _ => Ok(()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::stream;
+    use std::cell::Cell;
+
+    async fn dump_with_interruptions(interruptions: u32) -> Result<Vec<u32>, rtnetlink::Error> {
+        let attempts = Cell::new(0);
+
+        collect_dump(|| {
+            attempts.update(|count| count + 1);
+            let last = if attempts.get() > interruptions { Ok(2) } else { Err(rtnetlink::Error::IncompleteDump) };
+            stream::iter([Ok(1), last])
+        })
+        .await
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_interrupted_dump_is_repeated_and_never_returned() {
+        assert_eq!(dump_with_interruptions(DUMP_ATTEMPTS - 1).await.unwrap(), [1, 2]);
+        assert!(matches!(dump_with_interruptions(DUMP_ATTEMPTS).await, Err(rtnetlink::Error::IncompleteDump)));
     }
 }
