@@ -5,11 +5,12 @@ use anyhow::Context as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures::FutureExt as _;
-use http::Uri;
+use http::{HeaderName, HeaderValue, Uri};
 use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder};
 use hyper_timeout::TimeoutConnector;
 use hyper_util::client::legacy::connect::{Connect, HttpConnector};
 use hyper_util::rt::TokioExecutor;
+use kube::client::middleware::ExtraHeadersLayer;
 use kube::client::retry::RetryPolicy;
 use kube::client::{Body, ConfigExt as _};
 use kube::config::AuthInfo;
@@ -68,11 +69,28 @@ pub(super) fn client_with(
         .layer(config.base_uri_layer())
         .option_layer(retry)
         .option_layer(config.auth_layer()?)
-        .layer(config.extra_headers_layer()?)
+        .layer(extra_headers_layer(config)?)
         .map_err(BoxError::from)
         .service(http);
 
     Ok(Client::new(service, config.default_namespace.clone()))
+}
+
+/// Makes the impersonation headers here, because the `kube` crate rejects a user or group whose name is not ASCII.
+fn extra_headers_layer(config: &Config) -> anyhow::Result<ExtraHeadersLayer> {
+    let mut config = config.clone();
+    let user = &mut config.auth_info;
+
+    let users = user.impersonate.take().map(|name| ("impersonate-user", name));
+    let uids = user.impersonate_uid.take().map(|uid| ("impersonate-uid", uid));
+    let groups = user.impersonate_groups.take().into_iter().flatten().map(|name| ("impersonate-group", name));
+
+    for (name, text) in users.into_iter().chain(uids).chain(groups) {
+        let value = HeaderValue::from_bytes(text.as_bytes()).with_context(|| format!("cannot impersonate {text:?}"))?;
+        config.headers.push((HeaderName::from_static(name), value));
+    }
+
+    Ok(config.extra_headers_layer()?)
 }
 
 pub(super) fn with_tls<C>(config: &Config, connector: C) -> anyhow::Result<HttpsConnector<C>> {
@@ -126,5 +144,28 @@ fn read_pem(data: Option<&str>, file: Option<&str>) -> anyhow::Result<Option<Vec
         (Some(data), _) => Ok(Some(STANDARD.decode(data.split_whitespace().collect::<String>())?)),
         (None, Some(file)) => Ok(Some(std::fs::read(file).with_context(|| file.to_owned())?)),
         (None, None) => Ok(None),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use http::Request;
+    use std::convert::Infallible;
+
+    #[tokio::test]
+    async fn impersonated_names_are_sent_as_utf8() {
+        let mut config = Config::new(Uri::from_static("https://cluster.test"));
+        config.auth_info.impersonate = Some("jörg".to_owned());
+        config.auth_info.impersonate_groups = Some(vec!["büro".to_owned(), "ops".to_owned()]);
+
+        let echo = ServiceBuilder::new()
+            .layer(extra_headers_layer(&config).unwrap())
+            .service_fn(|request: Request<()>| std::future::ready(Ok::<_, Infallible>(request)));
+        let sent = echo.oneshot(Request::new(())).await.unwrap();
+
+        let values = |name: &str| sent.headers().get_all(name).iter().map(HeaderValue::as_bytes).collect::<Vec<_>>();
+        assert_eq!(values("impersonate-user"), ["jörg".as_bytes()]);
+        assert_eq!(values("impersonate-group"), ["büro".as_bytes(), b"ops"]);
     }
 }
