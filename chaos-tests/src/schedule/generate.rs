@@ -6,7 +6,7 @@ use super::{FaultSpec, HostSelector, Schedule, Step};
 use raftsman_util::splitmix::GAMMA;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 /// Initial period without faults, while the workloads start.
 const WARMUP_MS: u64 = 5_000;

@@ -6,7 +6,7 @@ use crate::record::{DeploymentTarget, RecoveryResult};
 use anyhow::{Result, ensure};
 use async_trait::async_trait;
 use http::Method;
-use rand::Rng;
+use rand::RngExt;
 use serde_json::{Value, json};
 use std::time::Duration;
 

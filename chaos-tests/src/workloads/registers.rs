@@ -9,7 +9,7 @@ use anyhow::Result;
 use async_trait::async_trait;
 use http::Method;
 use parking_lot::Mutex;
-use rand::Rng;
+use rand::RngExt;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -37,5 +37,5 @@ pub(crate) async fn commit(store: &dyn Store, compare: Compare, ops: Vec<Op>) ->
 }
 
 pub(crate) fn hash(text: &str) -> String {
-    format!("{:x}", Sha256::digest(text))
+    Sha256::digest(text).iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -143,7 +143,7 @@ impl<'a> Link<'a> {
             self.endpoints.send_replace(Some(endpoint.clone()));
         }
 
-        self.endpoint = Some(endpoint).filter(|_| updated.servers.get(self.server) == Some(server));
+        self.endpoint = (updated.servers.get(self.server) == Some(server)).then_some(endpoint);
         self.connection = Some(updated);
         Ok(server.clone())
     }

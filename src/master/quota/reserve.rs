@@ -6,7 +6,6 @@ use crate::release::{ReleasePlanner, Step};
 use raftsman_store::LOG_RESERVE_DIR;
 use std::fs::{self, File, OpenOptions};
 use std::io;
-use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -183,7 +182,7 @@ impl Reserve {
             fs::create_dir_all(&directory)?;
             let file = File::create(path)?;
             let length = size.try_into().map_err(io::Error::other)?;
-            nix::fcntl::posix_fallocate(file.as_raw_fd(), 0, length)?;
+            nix::fcntl::posix_fallocate(&file, 0, length)?;
             file.sync_all()?;
             free -= size;
         }
@@ -205,7 +204,7 @@ impl Reserve {
         if too_large {
             return file.set_len(wanted);
         }
-        Ok(nix::fcntl::posix_fallocate(file.as_raw_fd(), 0, wanted.try_into().map_err(io::Error::other)?)?)
+        Ok(nix::fcntl::posix_fallocate(&file, 0, wanted.try_into().map_err(io::Error::other)?)?)
     }
 
     fn allocate_inodes(&self) -> io::Result<()> {

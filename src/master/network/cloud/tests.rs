@@ -126,7 +126,7 @@ async fn serve(mut stream: TcpStream, ec2: Arc<Mutex<Ec2>>) {
 /// The mock server, and a client with these credentials.
 async fn cloud(dir: &std::path::Path, credentials: &str) -> (Arc<Mutex<Ec2>>, Aws) {
     // The binary does this at startup.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = rustls::crypto::CryptoProvider::clone(&raftsman_util::tls::provider()).install_default();
 
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = Some(format!("http://{}/", listener.local_addr().unwrap()));

@@ -38,7 +38,7 @@ impl HostNetwork<'_> {
 
         // A master on a loopback address shares its machine's routes with other hosts.
         if self.config.has_role(Role::Node) || self.config.address.is_loopback() {
-            return publishing.await;
+            publishing.await;
         }
 
         tokio::select! {

@@ -4,7 +4,7 @@ use crate::client::Client;
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::sync::Arc;
 
 /// Number of keys that each client cycles through.

@@ -5,7 +5,7 @@ use super::inventory::{OwnedPod, ROLLING_KINDS};
 use super::kinds::FaultKind;
 use super::reference::Reference;
 use super::step::{Step, Time};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use std::collections::BTreeMap;
@@ -88,7 +88,7 @@ impl Search {
         let usable: Vec<Vec<Step>> =
             self.kinds.iter().map(|kind| self.steps(*kind)).filter(|steps| !steps.is_empty()).collect();
         let count: usize = rng.random_range(2..=3);
-        let chosen: Vec<&Vec<Step>> = usable.choose_multiple(rng, count).collect();
+        let chosen: Vec<&Vec<Step>> = usable.sample(rng, count).collect();
         let mut steps: Vec<Step> = chosen.into_iter().filter_map(|steps| steps.choose(rng).cloned()).collect();
 
         // Host faults come last, because the others need the API and the node's agent.

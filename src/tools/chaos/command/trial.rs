@@ -179,7 +179,7 @@ impl Trial<'_> {
             };
 
             let now = self.start.elapsed().min(group.first().map(Step::start).unwrap_or_default());
-            let so_far = Some(&coverage).filter(|_| self.aim == Aim::Spread);
+            let so_far = (self.aim == Aim::Spread).then_some(&coverage);
             let injected =
                 join_all(group.iter().map(|step| self.inject(step, step.start().saturating_sub(now), so_far))).await;
 

@@ -75,7 +75,8 @@ impl FileVolumes {
             Request::Off => report_uncovered(manifest),
             Request::Skipped | Request::Finished => self.report(manifest),
             Request::Failed(error) => {
-                self.report(manifest);
+                // The failed request decides the exit code, however good the earlier copies are.
+                let _ = self.report(manifest);
                 eprintln!("Error: the volumes were not backed up now: {}", escape(&format!("{error:#}")));
                 ExitCode::FAILURE
             }

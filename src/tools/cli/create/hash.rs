@@ -37,7 +37,9 @@ impl HashedName {
             content["binaryData"] = data.clone();
         }
 
-        let hash = format!("{:x}", Sha256::digest(escape_like_go(&content.to_string())));
+        let digest = Sha256::digest(escape_like_go(&content.to_string()));
+        let hash: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
+
         // Replace vowels and their look-alikes, so that a hash never spells a word.
         let letter = |letter: char| match letter {
             '0' => 'g',

@@ -3,6 +3,7 @@ use super::generator::Generator;
 use clap::Parser;
 use raftsman_client::connect::fake::{FakeCluster, FakeResponse, discovery_response};
 use serde_json::{Value, json};
+use std::process::ExitCode;
 
 #[derive(Debug, Parser)]
 struct CreateArgs {
@@ -157,7 +158,7 @@ async fn run_create(line: &str) -> (Vec<String>, Vec<Value>) {
     let args = std::iter::once("create").chain(line.split_whitespace());
     let mut options = CreateArgs::try_parse_from(args).unwrap().options;
     options.target.kubeconfig = fake.target(&[server.address]).kubeconfig;
-    run(&options).await.unwrap();
+    assert_eq!(run(&options).await.unwrap(), ExitCode::SUCCESS);
 
     let requests = server.requests.lock().unwrap().iter().filter(|line| line.starts_with("POST")).cloned().collect();
     let bodies = server.bodies.lock().unwrap().clone();

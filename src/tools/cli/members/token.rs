@@ -15,7 +15,7 @@ use raftsman_apimachinery::duration;
 use raftsman_client::connect::Cluster;
 use raftsman_client::kubeconfig::{Access, Target};
 use raftsman_client::output::{ErrorReporter, columns};
-use rand::Rng as _;
+use rand::RngExt as _;
 use serde::Serialize;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};

@@ -136,7 +136,7 @@ mod tests {
 
         assert!(run(&options("other")).await.unwrap_err().to_string().contains("another cluster"));
         assert_eq!(text(), before);
-        run(&options("own")).await.unwrap();
+        assert_eq!(run(&options("own")).await.unwrap(), ExitCode::SUCCESS);
         assert!(text().starts_with("# production\r\n") && path("link").is_symlink());
         let access = Access::find(&target).await.unwrap();
         let renewed = client_certificate(&access.config.auth_info).unwrap();
@@ -147,7 +147,7 @@ mod tests {
         let (second, keys) = raftsman_pki::generate_ca("raftsman-ca:c", 2).unwrap();
         keys.write(&path("own")).unwrap();
         std::fs::write(path("own/ca.crt"), second.to_string()).unwrap();
-        run(&options("own")).await.unwrap();
+        assert_eq!(run(&options("own")).await.unwrap(), ExitCode::SUCCESS);
         let renewed = client_certificate(&Access::find(&target).await.unwrap().config.auth_info).unwrap();
         assert!(std::fs::read_to_string(path("link.old")).unwrap().contains(&STANDARD.encode(ca.certificate())));
         assert!(second.has_issued(&renewed) && text().contains(&STANDARD.encode(second.to_string())));

@@ -39,7 +39,7 @@ pub fn single_server_client(config: kube::Config) -> anyhow::Result<Client> {
 
 fn install_crypto_provider() {
     // Fails only if a provider is already installed, which is fine.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = rustls::crypto::CryptoProvider::clone(&raftsman_util::tls::provider()).install_default();
 }
 
 /// A client that sends each request to an available master.

@@ -65,7 +65,7 @@ impl Default for FakeCluster {
 
 impl FakeCluster {
     pub fn new() -> Self {
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = rustls::crypto::CryptoProvider::clone(&raftsman_util::tls::provider()).install_default();
         Self { ca: CertificateAuthority::generate("fake").unwrap(), files: Mutex::default() }
     }
 
@@ -93,8 +93,12 @@ impl FakeCluster {
         let certificate = CertificateDer::from_pem_slice(issued.certificate.as_bytes()).unwrap();
         let key = PrivateKeyDer::from_pem_slice(issued.key.as_bytes()).unwrap();
 
-        let config =
-            rustls::ServerConfig::builder().with_no_client_auth().with_single_cert(vec![certificate], key).unwrap();
+        let config = rustls::ServerConfig::builder_with_provider(raftsman_util::tls::provider())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_no_client_auth()
+            .with_single_cert(vec![certificate], key)
+            .unwrap();
         let acceptor = TlsAcceptor::from(Arc::new(config));
 
         let requests: Arc<Mutex<Vec<String>>> = Arc::default();

@@ -37,19 +37,18 @@ async fn remove_with_members(options: &DownOptions) -> anyhow::Result<ExitCode> 
     for member in &members {
         remove_cluster(options, member).await?;
     }
-    remove_cluster(options, &location).await
+    remove_cluster(options, &location).await?;
+
+    Ok(ExitCode::SUCCESS)
 }
 
-async fn remove_cluster(
-    options: &DownOptions,
-    ClusterLocation { name, dir }: &ClusterLocation,
-) -> anyhow::Result<ExitCode> {
+async fn remove_cluster(options: &DownOptions, ClusterLocation { name, dir }: &ClusterLocation) -> anyhow::Result<()> {
     let is_default = *dir == Path::new(ROOT).join(name);
     let existed = holds_cluster(dir, is_default);
     if !existed && options.cluster_flags.has_only_dir() {
         // The name is only the default then, and belongs to another cluster.
         raftsman_client::outln!("There is no local cluster in {}; nothing was changed.", dir.display());
-        return Ok(ExitCode::SUCCESS);
+        return Ok(());
     }
 
     let lock = if existed { Some(cluster_dir::lock(dir)?) } else { None };
@@ -106,7 +105,7 @@ async fn remove_cluster(
         raftsman_client::outln!("{} is kept: it holds files that are not known to be the cluster's.", dir.display());
     }
 
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> {

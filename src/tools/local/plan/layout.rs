@@ -461,7 +461,7 @@ impl LocalCluster {
             kubelet_dir: Some(dir.join("kubelet")),
             // A registry on this machine, reached over the bridge, needs no certificate.
             insecure_registries: vec![self.gateway().to_string()],
-            registries: Some(&self.registries).filter(|_| host.is_node()).cloned().unwrap_or_default(),
+            registries: host.is_node().then_some(&self.registries).cloned().unwrap_or_default(),
             // cgroup v2 allows processes only in leaves: the agent is in one, its pods below another.
             cgroup_parent: Some(format!("/{}/pods", self.host_cgroup(host))),
             pod_pids_limit: None,

@@ -84,17 +84,20 @@ fn dir() -> std::path::PathBuf {
     dir_of(NAME)
 }
 
-fn raftsman(args: &[&str]) -> anyhow::Result<ExitCode> {
+fn raftsman(args: &[&str]) -> anyhow::Result<()> {
     raftsman_for(NAME, args)
 }
 
-fn raftsman_for(name: &str, args: &[&str]) -> anyhow::Result<ExitCode> {
+fn raftsman_for(name: &str, args: &[&str]) -> anyhow::Result<()> {
     let dir = dir_of(name).display().to_string();
     let flags = ["--name", name, "--dir", &dir].map(str::to_owned);
     let argv = ["raftsman"].into_iter().chain(args.iter().copied()).map(str::to_owned).chain(flags);
     let cli = <Cli as clap::Parser>::try_parse_from(argv)?;
     // Use a new thread, because the caller may be inside a runtime.
-    std::thread::spawn(move || runtime().block_on(cli.run())).join().unwrap()
+    let code = std::thread::spawn(move || runtime().block_on(cli.run())).join().unwrap()?;
+
+    anyhow::ensure!(code == ExitCode::SUCCESS, "{args:?} exited with {code:?}");
+    Ok(())
 }
 
 fn down() {

@@ -97,7 +97,7 @@ fn stage(volume: &File, staging: &Path, input: &mut dyn Read) -> io::Result<(Vec
     let staged = Staged { names: names.collect::<io::Result<_>>()?, directories };
 
     let mut record = File::create_new(staging.join(RECORD))?;
-    record.write_all(&postcard::to_stdvec(&staged).map_err(io::Error::other)?)?;
+    record.write_all(&postcard::to_vec(&staged).map_err(io::Error::other)?)?;
     record.sync_all()?;
     File::open(staging)?.sync_all()?;
 

@@ -19,7 +19,7 @@ impl<'a> FrameWriter<'a> {
     }
 
     pub fn send(&mut self, message: &impl Serialize) -> io::Result<()> {
-        let bytes = postcard::to_stdvec(message).map_err(io::Error::other)?;
+        let bytes = postcard::to_vec(message).map_err(io::Error::other)?;
         let length = u32::try_from(bytes.len()).map_err(io::Error::other)?;
 
         self.output.write_all(&length.to_le_bytes())?;
