@@ -78,7 +78,7 @@ impl MainLoop {
                 let pod = allocation.apply_to(&pod);
                 let footprint = PodFootprint::from_pod(&pod);
                 let rejected = if needs_admission { self.admit(&pod, &footprint).err() } else { None };
-                let footprint = Some(footprint).filter(|_| rejected.is_none());
+                let footprint = rejected.is_none().then_some(footprint);
 
                 let unsynced = !self.has_synced && !is_static(&pod);
                 self.spawn_worker(
