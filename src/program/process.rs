@@ -23,7 +23,11 @@ pub fn warn_if_heap_is_not_purged(result: std::io::Result<()>) {
     }
 }
 
-pub fn report_error(error: &anyhow::Error) -> ExitCode {
+pub fn print_error(error: &anyhow::Error) {
     eprintln!("error: {}", raftsman_client::output::format_error(error));
+}
+
+pub fn report_error(error: &anyhow::Error) -> ExitCode {
+    print_error(error);
     ExitCode::FAILURE
 }

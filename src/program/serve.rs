@@ -3,7 +3,7 @@
 use super::failure::{EXIT_INVALID_CONFIG, Failure};
 use super::logging;
 use super::master_process::{self, AgentLink, MasterEvent};
-use super::process::{install_tls, report_error, warn_if_heap_is_not_purged};
+use super::process::{install_tls, print_error, report_error, warn_if_heap_is_not_purged};
 use super::systemd::{Notifier, RoleStatus};
 use anyhow::Context;
 use nix::sys::stat::{Mode, umask};
@@ -39,7 +39,7 @@ pub fn run(config: Option<PathBuf>, level_at_most: Option<u32>, join: &JoinOptio
         Err(Failure::Other(error)) => (error, ExitCode::FAILURE),
     };
     systemd.failed(&error);
-    report_error(&error);
+    print_error(&error);
     Ok(code)
 }
 
@@ -78,7 +78,7 @@ pub fn run_master(config: &Path, level_at_most: Option<u32>) -> anyhow::Result<E
         Ok(()) => Ok(ExitCode::SUCCESS),
         Err(Failure::InvalidConfig(error)) => {
             agent.report_failed(&error);
-            report_error(&error);
+            print_error(&error);
             Ok(ExitCode::from(EXIT_INVALID_CONFIG))
         }
         Err(Failure::Other(error)) => {
