@@ -3,7 +3,7 @@
 use super::failure::{EXIT_INVALID_CONFIG, Failure};
 use super::logging;
 use super::master_process::{self, AgentLink, MasterEvent};
-use super::process::{install_tls, print_error, report_error, warn_if_heap_is_not_purged};
+use super::process::{install_tls, print_error, warn_if_heap_is_not_purged};
 use super::systemd::{Notifier, RoleStatus};
 use anyhow::Context;
 use nix::sys::stat::{Mode, umask};
