@@ -3,6 +3,7 @@
 use super::{Process, keeper_command};
 use crate::protocol::{AttachmentId, Mount, MountState};
 use bytes::Bytes;
+use futures::FutureExt as _;
 use raftsman_api::replicated::{LEASE_DURATION, revocation_grace};
 use raftsman_blocks::{Attachment, BlockDevice as _, Claim, Error, IoError, Lineage, Renewal};
 use raftsman_node_block_device::{self as block_device, BlockStore, ServeEnd, Server, StoreError};
@@ -20,6 +21,8 @@ const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 /// A volume without a quorum delays the renewal of all others by this much.
 const RENEWAL_TIMEOUT: Duration = Duration::from_millis(1500);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// For a supervisor to act on the expiry of its pod's lease.
+const STOP_MARGIN: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(super) struct Mounts {
@@ -78,6 +81,22 @@ impl Mounts {
         Ok(())
     }
 
+    /// Has the volume's pods killed. Returns how long they may still run, because a supervisor reads the lease only when
+    /// it expires.
+    fn end(&mut self, name: &str, mount: Mount, now: Duration) -> Duration {
+        let Some(volume) = self.volumes.get_mut(name).filter(|volume| volume.mount == mount) else {
+            return Duration::ZERO;
+        };
+        let expiry = match std::mem::replace(&mut volume.lease, Lease::Ended) {
+            Lease::Until(expiry) => expiry,
+            Lease::Unknown | Lease::Ended => now + LEASE_DURATION,
+        };
+        self.write_leases();
+
+        let is_used = self.pods.values().any(|pod| pod.volumes.contains(name));
+        if is_used { (expiry + STOP_MARGIN).saturating_sub(now) } else { Duration::ZERO }
+    }
+
     fn write_leases(&self) {
         for pod in self.pods.values() {
             let leases =
@@ -95,6 +114,13 @@ impl Mounts {
 enum Interruption {
     Transient(String),
     Final(String),
+}
+
+fn interruption(end: IoError) -> Interruption {
+    match end {
+        IoError::Fenced => Interruption::Final("the attachment was revoked".to_owned()),
+        other => Interruption::Transient(other.to_string()),
+    }
 }
 
 impl Process {
@@ -127,12 +153,12 @@ impl Process {
         };
 
         tracing::info!(volume = name, epoch = mount.attachment.epoch, reason, "the mount has ended");
-        let mut mounts = self.mounts.lock();
-        if let Some(volume) = mounts.volumes.get_mut(&name).filter(|volume| volume.mount == mount) {
-            volume.lease = Lease::Ended;
-        }
+        let running_time = self.mounts.lock().end(&name, mount, raftsman_sys::boottime());
 
-        mounts.write_leases();
+        // Once the mount has ended, the agent fails all I/O. A pod that still ran would pass those errors on to its
+        // clients. Until then, no other pod may join.
+        self.set_state(mount, MountState::Attaching(reason.clone()));
+        sleep(running_time).await;
         self.set_state(mount, MountState::Ended(reason));
     }
 
@@ -169,13 +195,10 @@ impl Process {
         tokio::select! {
             end = server.serve(&store, &keeper) => match end {
                 Ok(ServeEnd::Disconnected) => Interruption::Final("the volume was unmounted".to_owned()),
-                Ok(ServeEnd::StoreStopped) => Interruption::Transient("this node's copy has stopped".to_owned()),
+                Ok(ServeEnd::StoreStopped) => interruption(store.0.ended().now_or_never().unwrap_or(IoError::Stopped)),
                 Err(error) => Interruption::Transient(error.to_string()),
             },
-            end = store.0.ended() => match end {
-                IoError::Fenced => Interruption::Final("the attachment was revoked".to_owned()),
-                other => Interruption::Transient(other.to_string()),
-            },
+            end = store.0.ended() => interruption(end),
         }
     }
 
@@ -247,8 +270,8 @@ struct Store(Attachment);
 
 fn store_error(error: IoError) -> StoreError {
     match error {
-        IoError::Fenced => StoreError::Fenced,
-        IoError::Stopped => StoreError::Stopped,
+        // A revoked pod may have a valid lease for some seconds more, so its requests wait until it has been stopped.
+        IoError::Fenced | IoError::Stopped => StoreError::Stopped,
         other => StoreError::Failed(other.to_string()),
     }
 }
@@ -278,6 +301,30 @@ impl BlockStore for Store {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_mount_outlasts_the_lease_of_its_pods() {
+        let seconds = Duration::from_secs;
+        let mount = Mount { id: 1, attachment: AttachmentId { lineage: 1, epoch: 1 } };
+
+        for (lease, is_used, expected) in [
+            (Lease::Until(seconds(103)), true, seconds(4)),
+            (Lease::Until(seconds(90)), true, seconds(0)),
+            (Lease::Unknown, true, seconds(6)),
+            (Lease::Until(seconds(103)), false, seconds(0)),
+        ] {
+            let directory = tempfile::tempdir().unwrap();
+            let mut mounts = Mounts::default();
+            let task = AbortOnDropHandle::new(task::spawn(async {}));
+            mounts.volumes.insert("data".to_owned(), ServedVolume { mount, lease, _task: task });
+
+            let pod = is_used.then(|| ("pod".to_owned(), BTreeSet::from(["data".to_owned()])));
+            mounts.set_pods(directory.path(), pod.into_iter().collect()).unwrap();
+
+            assert_eq!(mounts.end("data", mount, seconds(100)), expected, "{lease:?}");
+            assert!(!mounts.is_serving("data"));
+        }
+    }
 
     /// The group refuses to resume an attachment with another grace, so the upgrade would kill every pod on a volume.
     #[test]
