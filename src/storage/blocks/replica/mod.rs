@@ -64,8 +64,8 @@ pub(crate) struct Core {
     compact: Notify,
     /// When this copy last renewed a lease, or was opened.
     last_grant: Mutex<Instant>,
-    /// Keeps appends in order while they wait for space in the log.
-    append_queue: tokio::sync::Mutex<()>,
+    /// Keeps appends in order while they wait for the image, or for space in the log.
+    append_queue: tokio::sync::Mutex<serve::ApplyWindow>,
     /// Shared by appends, and held alone while a transfer is installed.
     append_gate: RwLock<()>,
     /// Keeps a change of the membership from following a revocation in the log.
@@ -108,7 +108,7 @@ impl Replica {
             log_writer: Mutex::new(Some(log_writer)),
             compact: Notify::new(),
             last_grant: Mutex::new(Instant::now()),
-            append_queue: tokio::sync::Mutex::new(()),
+            append_queue: tokio::sync::Mutex::default(),
             append_gate: RwLock::new(()),
             reconfiguring: tokio::sync::Mutex::new(()),
             request_budget: Semaphore::new(REQUEST_BYTES),
@@ -253,8 +253,6 @@ fn raft_config(volume: &str, options: &Options) -> Result<Config, openraft::Conf
         // See `compact`.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
-        // A slow image holds up appends, instead of filling the log. openraft reads up to 1024 entries ahead of these.
-        state_machine_channel_size: Some(64),
         backoff: Some(format!("{retry}ms {}ms ...{}ms", 2 * retry, 2 * timeout)),
         ..Config::default()
     }

@@ -17,6 +17,15 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// Keeps a follower from taking entries faster than its image takes them. openraft would hold up to 1,024 in memory.
+#[derive(Default)]
+pub(super) struct ApplyWindow {
+    /// Received since the window began.
+    bytes: u64,
+    /// What was committed when it began. That must be applied before the next one does.
+    committed: Option<LogId>,
+}
+
 fn transfer_ended() -> Error {
     Error::Refused("the transfer has ended".into())
 }
@@ -26,14 +35,14 @@ impl Replica {
         let cost = u32::try_from(bytes as u64 + 16 * BLOCK_SIZE).unwrap_or(u32::MAX);
         let _permit = self.core.request_budget.try_acquire_many(cost).map_err(|_| Error::Busy("too many requests"))?;
 
-        self.core.with_deadline(self.core.respond(request)).await
+        self.core.with_deadline(self.core.respond(request, bytes)).await
     }
 }
 
 impl Core {
-    async fn respond(self: &Arc<Self>, request: Request) -> Result<Bytes, Error> {
+    async fn respond(self: &Arc<Self>, request: Request, bytes: usize) -> Result<Bytes, Error> {
         Ok(match request {
-            Request::Append(request) => success(&self.append(request).await?),
+            Request::Append(request) => success(&self.append(request, bytes).await?),
             Request::Vote(request) => {
                 let request = request.addressed_to(&self.raft).await.map_err(Error::stopped)?;
                 success(&self.raft.vote(request).await.map_err(Error::stopped)?)
@@ -77,19 +86,46 @@ impl Core {
         })
     }
 
-    async fn append(&self, request: AppendEntriesRequest<TypeConfig>) -> Result<AppendReply, Error> {
+    async fn append(&self, request: AppendEntriesRequest<TypeConfig>, bytes: usize) -> Result<AppendReply, Error> {
+        let has_entries = !request.entries.is_empty();
+        let mut is_in_window = !has_entries;
+
         // Appends wait in line, because one that overtakes another is refused, and its leader then backs off.
         let admit = async {
-            let _turn = self.append_queue.lock().await;
-            if !request.entries.is_empty() {
+            let mut window = self.append_queue.lock().await;
+            if has_entries {
+                self.enter_window(&mut window, bytes as u64).await?;
+                is_in_window = true;
                 self.wait_for_log_space().await;
             }
+            Ok::<_, Error>(())
         };
-        // Only a delay: entries that fill the log may need this very request to be committed.
-        let _ = rt::timeout(self.options().timeout / 2, admit).await;
+
+        // A full log only delays: the entries that fill it may need this very request to be committed.
+        if let Ok(admitted) = rt::timeout(self.options().timeout / 2, admit).await {
+            admitted?;
+        }
+        if !is_in_window {
+            return Err(Error::Busy("the image is behind the log"));
+        }
 
         let _gate = self.append_gate.read().await;
         self.raft.append_entries(request).await.map(AppendReply::from_result).map_err(Error::stopped)
+    }
+
+    /// Waits only for committed entries, which need no further request to be applied.
+    async fn enter_window(&self, window: &mut ApplyWindow, bytes: u64) -> Result<(), Error> {
+        if window.bytes >= 2 * self.machine.log_budget.in_flight_bytes() {
+            self.machine.wait_for(|view| view.group.applied >= window.committed).await;
+            *window = ApplyWindow { bytes: 0, committed: self.committed().await? };
+        }
+
+        window.bytes += bytes;
+        Ok(())
+    }
+
+    async fn committed(&self) -> Result<Option<LogId>, Error> {
+        self.raft.with_raft_state(|state| state.local_committed().copied()).await.map_err(Error::stopped)
     }
 
     async fn begin_transfer(&self, offer: Offer) -> Result<Result<Started, Vote>, Error> {
@@ -100,7 +136,7 @@ impl Core {
 
         // An empty append makes Raft check the vote, and store it.
         let heartbeat = AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
-        if let AppendReply::HigherVote(higher) = self.append(heartbeat).await? {
+        if let AppendReply::HigherVote(higher) = self.append(heartbeat, 0).await? {
             return Ok(Err(higher));
         }
 
@@ -114,8 +150,7 @@ impl Core {
 
     /// Waits until everything that Raft knows to be committed is applied.
     async fn drain(&self) -> Result<(), Error> {
-        let committed =
-            self.raft.with_raft_state(|state| state.local_committed().copied()).await.map_err(Error::stopped)?;
+        let committed = self.committed().await?;
         self.machine.wait_for(|view| view.group.applied >= committed).await;
         Ok(())
     }
