@@ -80,7 +80,7 @@ pub(super) fn headers(config: &LogSink) -> Result<HeaderMap, SettingsError> {
 
 fn parse_header(line: &str) -> Option<(HeaderName, HeaderValue)> {
     let (name, value) = line.split_once(':')?;
-    Some((HeaderName::from_bytes(name.trim().as_bytes()).ok()?, HeaderValue::from_str(value.trim()).ok()?))
+    Some((HeaderName::from_bytes(name.trim().as_bytes()).ok()?, HeaderValue::from_bytes(value.trim().as_bytes()).ok()?))
 }
 
 fn read_text(field: &'static str, path: &Path) -> Result<String, SettingsError> {

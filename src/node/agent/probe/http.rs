@@ -216,7 +216,8 @@ async fn exchange<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
 
     let mut request = http::Request::get(&get.path);
     for (name, value) in get.all_headers() {
-        request = request.header(name, value);
+        // As bytes, because text would have to be ASCII.
+        request = request.header(name, value.as_bytes());
     }
     let request = request.body(Full::default())?;
     let response = sender.send_request(request).await?;

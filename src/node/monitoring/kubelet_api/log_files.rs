@@ -62,7 +62,7 @@ pub(super) async fn respond(root: PathBuf, path: &str) -> Response<Body> {
 fn add_trailing_slash(path: &str) -> Response<Body> {
     let name = path.rsplit_once('/').map_or("logs", |(_, name)| name);
     let mut response = text(StatusCode::MOVED_PERMANENTLY, "");
-    if let Ok(location) = HeaderValue::from_str(&format!("./{name}/")) {
+    if let Ok(location) = HeaderValue::from_bytes(format!("./{name}/").as_bytes()) {
         response.headers_mut().insert(LOCATION, location);
     }
     response
