@@ -1,6 +1,6 @@
 # Rust for the other scripts: what is there if it is new enough, else by rustup.
 # shellcheck shell=bash
-minimum_rust=1.89
+minimum_rust=1.100
 # Where rustup puts it, whether or not this shell knows already.
 PATH=$HOME/.cargo/bin:$PATH
 

@@ -146,7 +146,7 @@ impl KeeperLink {
             // The keeper sends nothing more, so this ends when the socket closes.
             let _ = self.stream.read(&mut [0]).await;
             if connection.has_ended() {
-                return std::future::pending().await;
+                std::future::pending::<()>().await;
             }
 
             tracing::warn!(socket = %self.socket.display(), "a volume's keeper has exited; starting another");

@@ -9,12 +9,11 @@
 use super::protocol::{HEADER_BYTES, Header, MAX_REQUEST_BYTES, Request};
 use bytes::Bytes;
 use nix::fcntl::{FallocateFlags, fallocate};
-use nix::sys::memfd::{MemFdCreateFlag, memfd_create};
+use nix::sys::memfd::{MFdFlags, memfd_create};
 use raftsman_sys::SharedMemory;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
-use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
 
 pub(super) const PAGE_BYTES: usize = 4096;
@@ -32,7 +31,7 @@ const IDLE_BYTES: usize = (1 + RECEIVE_PAGES) * PAGE_BYTES;
 const _: () = assert!(MARKS_OFFSET + PAGES <= PAGE_BYTES);
 
 pub(crate) fn create_memory() -> io::Result<File> {
-    let memory = File::from(memfd_create(c"raftsman-inbox", MemFdCreateFlag::MFD_CLOEXEC)?);
+    let memory = File::from(memfd_create(c"raftsman-inbox", MFdFlags::MFD_CLOEXEC)?);
     memory.set_len(MEMORY_BYTES as u64)?;
     memory.write_all_at(VERSION, 0)?;
 
@@ -109,7 +108,7 @@ impl Inbox {
         self.prefaulted_bytes = IDLE_BYTES;
 
         let flags = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
-        if let Err(error) = fallocate(file.as_raw_fd(), flags, IDLE_BYTES as i64, (MEMORY_BYTES - IDLE_BYTES) as i64) {
+        if let Err(error) = fallocate(file, flags, IDLE_BYTES as i64, (MEMORY_BYTES - IDLE_BYTES) as i64) {
             tracing::warn!(%error, "failed to free the request buffer of an idle volume");
         }
     }
@@ -179,7 +178,7 @@ mod tests {
     use raftsman_util::splitmix::SplitMix64;
 
     fn receive(inbox: &mut Inbox, message: &[u8]) -> (Slot, Request) {
-        let source = File::from(memfd_create(c"request", MemFdCreateFlag::MFD_CLOEXEC).unwrap());
+        let source = File::from(memfd_create(c"request", MFdFlags::MFD_CLOEXEC).unwrap());
         source.write_all_at(message, 0).unwrap();
         inbox.receive(&source).unwrap()
     }

@@ -5,7 +5,6 @@ use nix::fcntl::{FallocateFlags, fallocate};
 use raftsman_node_block_device::{BLOCK_SIZE, BlockStore, MAX_IO_BYTES, StoreError};
 use std::fs::File;
 use std::io;
-use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
@@ -74,6 +73,6 @@ impl BlockStore for FileStore {
         self.begin(offset, length).await?;
 
         let flags = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
-        fallocate(self.image.as_raw_fd(), flags, offset.cast_signed(), length.cast_signed()).map_err(failed)
+        fallocate(&self.image, flags, offset.cast_signed(), length.cast_signed()).map_err(failed)
     }
 }
