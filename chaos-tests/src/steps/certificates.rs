@@ -18,7 +18,7 @@ const REQUEST: &str = "podcertificaterequests --field-selector=spec.podName=cert
 fn new_ca() -> Result<CertifiedIssuer<'static, KeyPair>> {
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    Ok(CertifiedIssuer::self_signed(params, KeyPair::generate()?)?)
+    Ok(CertifiedIssuer::self_signed(params, KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?)?)
 }
 
 fn bundle(anchor: &str) -> String {

@@ -16,7 +16,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-static SIGNING_KEY: LazyLock<Option<KeyPair>> = LazyLock::new(|| KeyPair::generate().ok());
+static SIGNING_KEY: LazyLock<Option<KeyPair>> =
+    LazyLock::new(|| KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).ok());
 
 const ROLE_BINDING: &str = r#"
 apiVersion: rbac.authorization.k8s.io/v1

@@ -51,7 +51,7 @@ pub fn generate_default() -> anyhow::Result<CertifiedKey> {
     let mut params = rcgen::CertificateParams::new(["gateway.invalid".to_owned()])?;
     params.distinguished_name.push(rcgen::DnType::CommonName, "raftsman gateway default certificate");
 
-    let key = rcgen::KeyPair::generate()?;
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let certificate = params.self_signed(&key)?;
 
     Ok(parse(certificate.pem().as_bytes(), key.serialize_pem().as_bytes())?)

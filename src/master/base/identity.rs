@@ -92,7 +92,7 @@ mod tests {
         let certificates = ["a", "b"].map(|name| {
             let mut params = rcgen::CertificateParams::default();
             params.distinguished_name.push(rcgen::DnType::CommonName, name);
-            (name, params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap())
+            (name, params.self_signed(&rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()).unwrap())
         });
         for (name, certificate) in certificates.iter().chain(&certificates) {
             assert_eq!(Identity::parse_cached(certificate.der()).unwrap().name, *name);

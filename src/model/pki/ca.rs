@@ -201,7 +201,8 @@ impl CertificateAuthority {
         common_name: &str,
         organizations: &[&str],
     ) -> Result<Credentials, PkiError> {
-        let key = KeyPair::generate().map_err(|error| PkiError::certificate(subject, error))?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+            .map_err(|error| PkiError::certificate(subject, error))?;
         let certificate = self.issue(subject, params, common_name, organizations, &key)?;
         Ok(Credentials { certificate, key: key.serialize_pem() })
     }
@@ -255,7 +256,7 @@ impl CertificateAuthority {
 /// The system has no source of randomness.
 pub fn generate_ca(common_name: &str, generation: u32) -> Result<(CaBundle, CaKeys), PkiError> {
     let failed = |error: rcgen::Error| PkiError::certificate(common_name, error);
-    let key = KeyPair::generate().map_err(failed)?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(failed)?;
     let mut params = ca_params(common_name, generation);
     set_validity(&mut params, CA_VALIDITY_DAYS);
     let certificate = CaCertificate::parse(params.self_signed(&key).map_err(failed)?.pem())?;
@@ -280,7 +281,9 @@ pub(crate) fn ca_params(common_name: &str, generation: u32) -> CertificateParams
 ///
 /// The system has no source of randomness.
 pub fn generate_token_key() -> Result<String, PkiError> {
-    KeyPair::generate().map(|key| key.serialize_pem()).map_err(|error| PkiError::certificate("service accounts", error))
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+        .map(|key| key.serialize_pem())
+        .map_err(|error| PkiError::certificate("service accounts", error))
 }
 
 fn client_params() -> CertificateParams {

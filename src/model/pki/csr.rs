@@ -24,7 +24,10 @@ impl HostKey {
     ///
     /// [`PkiError::Certificate`].
     pub fn generate(name: &str) -> Result<Self, PkiError> {
-        Self::from_key_pair(name, &KeyPair::generate().map_err(|error| host_error(name, error))?)
+        Self::from_key_pair(
+            name,
+            &KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(|error| host_error(name, error))?,
+        )
     }
 
     /// Creates a CSR for an existing PEM key.

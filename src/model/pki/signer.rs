@@ -184,7 +184,11 @@ mod tests {
         params.distinguished_name = DistinguishedName::new();
         params.distinguished_name.push(DnType::OrganizationName, group);
         params.distinguished_name.push(DnType::CommonName, name);
-        params.serialize_request(&KeyPair::generate().unwrap()).unwrap().pem().unwrap()
+        params
+            .serialize_request(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
+            .unwrap()
+            .pem()
+            .unwrap()
     }
 
     #[test]

@@ -219,7 +219,7 @@ fn request_for(certificate: &str, key: &str) -> RenewalRequest {
 /// A node's certificate that ends at `not_after`.
 fn ending_at(ca: &CertificateAuthority, not_after: i64) -> Credentials {
     let host = profile(&[Role::Node]);
-    let key = rcgen::KeyPair::generate().unwrap();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut params = CertificateAuthority::host_params("m1", &host).unwrap();
     crate::ca::set_period(&mut params, now() - 1000, not_after);
     let certificate = ca.issue("m1", params, &host.common_name(), &host.organizations(), &key).unwrap();

@@ -92,12 +92,12 @@ impl Ca {
     }
 
     fn with(params: CertificateParams) -> Self {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         Self { pem: params.self_signed(&key).unwrap().pem(), issuer: Issuer::new(params, key) }
     }
 
     fn issue(&self, params: &CertificateParams) -> (String, String) {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         (params.signed_by(&key, &self.issuer).unwrap().pem(), key.serialize_pem())
     }
 
@@ -136,7 +136,7 @@ async fn ca_or_directly_trusted_certificate_serves_only_within_its_limits() {
 #[test]
 fn version_1_certificate_needs_its_issuer_validity_and_key() {
     let ca = Ca::new();
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let user = ca.issue_version_1(&ca_params("jane"), &key);
 
     assert!(ca.accepts(&user, &[]));
@@ -152,7 +152,7 @@ fn version_1_certificate_needs_its_issuer_validity_and_key() {
 #[test]
 fn version_1_certificate_cannot_issue() {
     let ca = Ca::new();
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let user = ca.issue_version_1(&ca_params("jane"), &key);
     let real_ca = ca_params("jane").signed_by(&key, &ca.issuer).unwrap().der().clone();
 
@@ -161,7 +161,8 @@ fn version_1_certificate_cannot_issue() {
     altered_copy[0] = read_sequence(&real_ca).unwrap().remove(0);
 
     let issuer = Issuer::new(ca_params("jane"), key);
-    let leaf = ca_params("admin").signed_by(&KeyPair::generate().unwrap(), &issuer).unwrap();
+    let leaf =
+        ca_params("admin").signed_by(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(), &issuer).unwrap();
 
     assert!(ca.accepts(leaf.der(), &[real_ca]));
     for intermediate in [user, copy, write_sequence(&altered_copy).into()] {
@@ -199,10 +200,12 @@ fn intermediate_needs_path_length_and_key_usage() {
 
     for (length, usage, is_valid) in [(1, KeyCertSign, true), (0, KeyCertSign, false), (1, DigitalSignature, false)] {
         let ca = Ca::with(changed("ca", |ca| ca.is_ca = IsCa::Ca(BasicConstraints::Constrained(length))));
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let params = changed("intermediate", |params| params.key_usages = vec![usage]);
         let intermediate = params.signed_by(&key, &ca.issuer).unwrap().der().clone();
-        let leaf = ca_params("jane").signed_by(&KeyPair::generate().unwrap(), &Issuer::new(params, key)).unwrap();
+        let leaf = ca_params("jane")
+            .signed_by(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(), &Issuer::new(params, key))
+            .unwrap();
 
         assert_eq!(ca.accepts(leaf.der(), &[intermediate]), is_valid);
     }
@@ -211,7 +214,7 @@ fn intermediate_needs_path_length_and_key_usage() {
 #[test]
 fn accepts_any_usage_but_no_duplicate_extension() {
     let ca = Ca::new();
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let accepts = |params: CertificateParams| ca.accepts(params.signed_by(&key, &ca.issuer).unwrap().der(), &[]);
     let basic_constraints = rcgen::CustomExtension::from_oid_content(&[2, 5, 29, 19], write_sequence(&[]));
 

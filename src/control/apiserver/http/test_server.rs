@@ -31,7 +31,7 @@ pub(super) struct TestCa {
 
 impl TestCa {
     pub(super) fn new() -> Self {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.distinguished_name.push(DnType::CommonName, "authority");
@@ -40,7 +40,7 @@ impl TestCa {
     }
 
     pub(super) fn sign(&self, name: &str, organisation: &str, hosts: &[&str]) -> (String, String) {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let hosts: Vec<String> = hosts.iter().map(|host| (*host).to_owned()).collect();
         let mut params = CertificateParams::new(hosts).unwrap();
         params.distinguished_name.push(DnType::CommonName, name);
@@ -50,7 +50,7 @@ impl TestCa {
 
     /// Issues an administrator's certificate that expires `not_after` after the Unix epoch.
     pub(super) fn sign_admin_until(&self, not_after: std::time::Duration) -> (String, String) {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, "admin");
         params.distinguished_name.push(DnType::OrganizationName, "system:masters");

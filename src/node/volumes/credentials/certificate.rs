@@ -70,7 +70,7 @@ mod tests {
     #[test]
     fn credential_read_from_volume_refreshes_at_half_life() {
         let dir = tempfile::tempdir().unwrap();
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let mut params = CertificateParams::default();
         params.not_before = date_time_ymd(2026, 3, 1);
         params.not_after = date_time_ymd(2026, 3, 3);

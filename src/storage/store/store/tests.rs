@@ -58,12 +58,12 @@ impl Tree for FaultyLogTree {
 }
 
 fn tls() -> Pems {
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let ca = params.self_signed(&key).unwrap().pem();
     let issuer = Issuer::new(params, key);
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let certificate = CertificateParams::new(vec!["m1".to_owned()]).unwrap().signed_by(&key, &issuer).unwrap().pem();
     Pems { ca, certificate, key: key.serialize_pem() }
 }

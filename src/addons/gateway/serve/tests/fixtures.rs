@@ -115,13 +115,21 @@ impl Ca {
     }
 
     pub fn generate() -> Self {
-        let issuer = CertifiedIssuer::self_signed(Self::params("root"), KeyPair::generate().unwrap()).unwrap();
+        let issuer = CertifiedIssuer::self_signed(
+            Self::params("root"),
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+        )
+        .unwrap();
         Self { issuer, intermediates: String::new() }
     }
 
     pub fn subordinate(&self, name: &str) -> Self {
-        let issuer =
-            CertifiedIssuer::signed_by(Self::params(name), KeyPair::generate().unwrap(), &*self.issuer).unwrap();
+        let issuer = CertifiedIssuer::signed_by(
+            Self::params(name),
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+            &*self.issuer,
+        )
+        .unwrap();
         Self { intermediates: issuer.pem() + &self.intermediates, issuer }
     }
 
@@ -135,7 +143,7 @@ impl Ca {
         params.subject_alt_names.push(SanType::URI(format!("spiffe://test/{name}").try_into().unwrap()));
         params.distinguished_name.push(DnType::CommonName, name);
         params.serial_number = Some(SerialNumber::from_slice(name.as_bytes()));
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let chain = params.signed_by(&key, &*self.issuer).unwrap().pem() + &self.intermediates;
         Arc::new(crate::certificate::parse(chain.as_bytes(), key.serialize_pem().as_bytes()).unwrap())
     }

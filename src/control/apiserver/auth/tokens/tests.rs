@@ -15,7 +15,7 @@ use std::sync::Arc;
 const NOW: i64 = 1_800_000_000;
 
 fn keys() -> Arc<KeyFile> {
-    let key = rcgen::KeyPair::generate().unwrap().serialize_pem();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem();
     Arc::new(KeyFile::from_keys(TokenKeys::new(&key, "https://kubernetes.default.svc.cluster.local").unwrap()))
 }
 

@@ -68,7 +68,8 @@ async fn another_sites_page_cannot_use_the_users_certificate() {
 async fn websocket_authenticates_with_subprotocol_token() {
     let dir = tempfile::tempdir().unwrap();
     let key = dir.path().join("sa.key");
-    std::fs::write(&key, rcgen::KeyPair::generate().unwrap().serialize_pem()).unwrap();
+    std::fs::write(&key, rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem())
+        .unwrap();
     let server = start_server_with(ApiConfig { token_key: Some(key), ..ApiConfig::default() }).await;
 
     let caller = Caller::system("system:test", "test");

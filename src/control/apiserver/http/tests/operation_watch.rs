@@ -48,7 +48,8 @@ async fn ends_when_its_user_loses_the_right() {
 async fn ends_when_its_token_is_no_longer_accepted() {
     let directory = tempfile::tempdir().unwrap();
     let key = directory.path().join("sa.key");
-    std::fs::write(&key, rcgen::KeyPair::generate().unwrap().serialize_pem()).unwrap();
+    std::fs::write(&key, rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem())
+        .unwrap();
     let c = client_with_config(ApiConfig { token_key: Some(key), ..ApiConfig::default() }).await;
 
     let accounts = "/api/v1/namespaces/default/serviceaccounts";

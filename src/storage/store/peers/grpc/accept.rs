@@ -180,7 +180,7 @@ mod tests {
         let member = Member { name: "m1".into(), address: listener.local_addr().unwrap().to_string() };
         let running = tokio::spawn(acceptor.run(listener));
 
-        let key = rcgen::KeyPair::generate().unwrap();
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let mut params = rcgen::CertificateParams::new(["n1".to_owned()]).unwrap();
         params.not_after = rcgen::date_time_ymd(2000, 1, 1);
         let certificate = params.self_signed(&key).unwrap().pem();

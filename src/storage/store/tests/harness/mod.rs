@@ -305,7 +305,7 @@ pub struct TestCa {
 }
 
 pub fn test_ca() -> TestCa {
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.distinguished_name.push(DnType::CommonName, "test authority");
@@ -318,7 +318,7 @@ pub fn certificate(ca: &TestCa, name: &str) -> Pems {
 }
 
 pub fn certificate_with_org(ca: &TestCa, name: &str, organisation: &str) -> Pems {
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut params = CertificateParams::new(vec![name.to_owned(), loopback_ip().to_string()]).unwrap();
     params.distinguished_name.push(DnType::CommonName, name);
     params.distinguished_name.push(DnType::OrganizationName, organisation);

@@ -30,7 +30,7 @@ fn assert_error_ends_with(outcome: Result<Value, Vec<Cause>>, expected: &str) {
 
 #[test]
 fn trust_bundle_needs_unique_cas_and_signer_prefix() {
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let anchor = certificate(&key, true, 1);
     let leaf = certificate(&key, false, 1);
     let bundle = |name: &str, signer: &str, anchors: &str| {
@@ -57,7 +57,7 @@ fn trust_bundle_needs_unique_cas_and_signer_prefix() {
 
 #[test]
 fn pod_certificate_is_issued_once_for_the_requested_key() {
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let stub = CertificateParams::default().serialize_request(&key).unwrap().der().to_vec();
     let request = |stub: &[u8]| {
         json!({
@@ -85,7 +85,7 @@ fn pod_certificate_is_issued_once_for_the_requested_key() {
         new["status"][field] = value;
         update(&new, old, Some(Subresource::Status))
     };
-    let another = certificate(&KeyPair::generate().unwrap(), false, 1);
+    let another = certificate(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(), false, 1);
     for (field, value, expected) in [
         ("certificateChain", json!(another), "was not issued to the requested public key"),
         ("certificateChain", json!(certificate(&key, false, 2)), "<= spec.maxExpirationSeconds (86400)"),
