@@ -6,7 +6,10 @@ use crate::serve::client::TlsSession;
 use crate::serve::routing::ActiveRoute;
 use crate::serve::worker::SharedState;
 use raftsman_util::relay::Resettable;
+use raftsman_util::tls::{provider, server_provider};
+use rustls::NamedGroup;
 use rustls::client::danger::HandshakeSignatureValid;
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{
@@ -56,7 +59,7 @@ pub struct TlsServer {
 impl TlsServer {
     pub fn new(shared: &Arc<SharedState>, listener: ListenerId) -> Result<Self, rustls::Error> {
         let certificates = Arc::new(CertResolver { shared: Arc::clone(shared), listener });
-        let mut common = https_config(&certificates, None)?;
+        let mut common = https_config(server_provider(), &certificates, None)?;
         // Session tickets let returning clients skip the key exchange, on any worker.
         common.ticketer = shared.ticketer()?;
         Ok(Self { certificates, common: Arc::new(common) })
@@ -74,10 +77,12 @@ impl TlsServer {
         }
 
         let request = port.and_then(|port| port.certificate_request(&server_name));
+        let needs_p384 = accepted.client_hello().named_groups().is_some_and(lacks_usual_group);
+        let provider = if needs_p384 { provider } else { server_provider };
         let config = match (target, request) {
-            (None, None) => Arc::clone(&self.common),
-            (None, Some(_)) => Arc::new(https_config(&self.certificates, request).map_err(io::Error::other)?),
-            (Some(_), _) => Arc::new(server_config(&self.certificates, request).map_err(io::Error::other)?),
+            (None, None) if !needs_p384 => Arc::clone(&self.common),
+            (None, _) => Arc::new(https_config(provider(), &self.certificates, request).map_err(io::Error::other)?),
+            (Some(_), _) => Arc::new(server_config(provider(), &self.certificates, request).map_err(io::Error::other)?),
         };
 
         let route = target.map(|target| Arc::clone(routing.route(Some(target.route))));
@@ -94,8 +99,13 @@ impl TlsServer {
     }
 }
 
+fn lacks_usual_group(groups: &[NamedGroup]) -> bool {
+    !groups.contains(&NamedGroup::X25519) && !groups.contains(&NamedGroup::secp256r1)
+}
+
 /// Without a ticketer the result resumes no sessions: resumption would skip the verification of client certificates.
 fn server_config(
+    provider: Arc<CryptoProvider>,
     certificates: &Arc<CertResolver>,
     request: Option<&CertificateRequest>,
 ) -> Result<ServerConfig, rustls::Error> {
@@ -105,7 +115,6 @@ fn server_config(
         Some(request) => Arc::new(DeferredVerifier(Arc::clone(&request.ca.verifier))),
     };
 
-    let provider = raftsman_util::tls::provider();
     let versions = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
     let mut config =
         versions.with_client_cert_verifier(verifier).with_cert_resolver(Arc::<CertResolver>::clone(certificates));
@@ -116,10 +125,11 @@ fn server_config(
 
 /// Like [`server_config`], and offers both HTTP versions by ALPN.
 fn https_config(
+    provider: Arc<CryptoProvider>,
     certificates: &Arc<CertResolver>,
     request: Option<&CertificateRequest>,
 ) -> Result<ServerConfig, rustls::Error> {
-    let mut config = server_config(certificates, request)?;
+    let mut config = server_config(provider, certificates, request)?;
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
 
     Ok(config)

@@ -2,9 +2,9 @@
 
 use super::ecdsa::{KeyLoader, P521_WITH_SHORTER_HASHES, WITH_SHA512};
 use super::leaf::OriginalSignature;
-use rustls::SignatureScheme;
 use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, ring};
 use rustls::pki_types::SignatureVerificationAlgorithm;
+use rustls::{NamedGroup, SignatureScheme};
 use std::sync::{Arc, LazyLock};
 
 /// Built once. rustls requires static lists.
@@ -28,10 +28,20 @@ fn ring_provider() -> CryptoProvider {
     ring::default_provider()
 }
 
+/// A client sends a key share for its first group, so the slow P-384 comes last.
 pub fn provider() -> Arc<CryptoProvider> {
-    Arc::new(CryptoProvider {
-        signature_verification_algorithms: *ALGORITHMS,
-        key_provider: &KeyLoader,
-        ..ring_provider()
-    })
+    let mut provider =
+        CryptoProvider { signature_verification_algorithms: *ALGORITHMS, key_provider: &KeyLoader, ..ring_provider() };
+    provider.kx_groups.sort_by_key(|group| group.name() == NamedGroup::secp384r1);
+
+    Arc::new(provider)
+}
+
+/// Without key exchange on P-384. A server would choose it whenever a client lists it, as nearly all do, and spend
+/// another round trip to ask for that key share. Certificates may still use the curve.
+pub fn server_provider() -> Arc<CryptoProvider> {
+    let mut provider = Arc::unwrap_or_clone(provider());
+    provider.kx_groups.retain(|group| group.name() != NamedGroup::secp384r1);
+
+    Arc::new(provider)
 }

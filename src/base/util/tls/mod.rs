@@ -6,7 +6,7 @@ mod issuers;
 mod leaf;
 mod verify;
 
-pub use crypto::provider;
+pub use crypto::{provider, server_provider};
 pub use verify::{ClientVerifier, ExpectedNames, Roots, verify_name};
 
 use rustls::pki_types::pem::{self, PemObject as _};
@@ -90,7 +90,7 @@ pub fn server_config(
     alpn: &[&[u8]],
 ) -> Result<ServerConfig, TlsError> {
     let resolver = identity.resolver()?;
-    let mut config = ServerConfig::builder_with_provider(provider())
+    let mut config = ServerConfig::builder_with_provider(server_provider())
         .with_safe_default_protocol_versions()
         .map_err(TlsError::ProtocolVersions)?
         .with_client_cert_verifier(clients)

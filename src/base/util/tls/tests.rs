@@ -35,6 +35,26 @@ async fn connects(trust: Trust<'_>, name: &'static str, (certificate, key): &(St
 }
 
 #[tokio::test]
+async fn a_handshake_uses_x25519_and_one_round_trip() {
+    let (certificate, key) = self_signed();
+    let server = rustls::ServerConfig::builder_with_provider(server_provider())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_single_cert(parse_certificates(certificate.as_bytes()).unwrap(), parse_key(key.as_bytes()).unwrap())
+        .unwrap();
+    let connector = TlsConnector::from(Arc::new(client_config(Trust::SkipVerify, None, &[]).unwrap()));
+    let acceptor = TlsAcceptor::from(Arc::new(server));
+
+    let (near, far) = tokio::io::duplex(1 << 16);
+    let (stream, _accepted) = tokio::join!(connector.connect("m1".try_into().unwrap(), near), acceptor.accept(far));
+    let (_, connection) = stream.unwrap().into_inner();
+
+    assert_eq!(connection.negotiated_key_exchange_group().unwrap().name(), rustls::NamedGroup::X25519);
+    assert_eq!(connection.handshake_kind(), Some(rustls::HandshakeKind::Full));
+}
+
+#[tokio::test]
 async fn verifies_issuer_and_name_unless_skipped() {
     let server = self_signed();
     let other = self_signed();
