@@ -253,8 +253,7 @@ impl Activity {
         }
     }
 
-    /// Returns only if the first request is overdue. The protocols' own timers start with the first bytes, which may never
-    /// arrive.
+    /// Returns only if the first request is overdue. HTTP/2 has no such timer of its own.
     async fn wait_for_idle_timeout(&self) {
         if tokio::time::timeout(FIRST_REQUEST_TIMEOUT, self.first_request.cancelled()).await.is_ok() {
             std::future::pending::<()>().await;

@@ -24,10 +24,16 @@ pub(crate) struct HeaderDecoder {
 
 impl HeaderDecoder {
     pub fn new() -> Self {
-        let mut window = dictionary();
-        let at = window.len();
-        window.resize(WINDOW_SIZE, 0);
-        Self { state: Box::default(), window, at, started: false }
+        // The inflater accepts matches only into its own output, so the dictionary passes through it as a stored block.
+        let dictionary = dictionary();
+        let length = dictionary.len() as u16;
+        let block = [&[0][..], &length.to_le_bytes(), &(!length).to_le_bytes(), &dictionary].concat();
+
+        let mut state = Box::<DecompressorOxide>::default();
+        let mut window = vec![0; WINDOW_SIZE];
+        let (_, _, at) = decompress(&mut state, &block, &mut window, 0, TINFL_FLAG_HAS_MORE_INPUT);
+
+        Self { state, window, at, started: false }
     }
 
     /// Decompresses and parses a header block.
