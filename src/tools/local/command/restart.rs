@@ -145,6 +145,10 @@ impl LocalRestarter<'_> {
     }
 
     async fn restart_host(&self, host: &LocalHost) -> anyhow::Result<()> {
+        let name = &host.name;
+        let has_network = self.namespaces.exists(&self.cluster.link_name(host));
+        anyhow::ensure!(has_network, "host {name} is powered off; run `raftsman host start {name}`");
+
         let process = HostProcess::new(self.cluster, host, &self.namespaces)?;
         tokio::task::spawn_blocking(move || process.stop()).await.context("wait for the process")??;
         heal::ensure_process(self.cluster, host, &self.namespaces).map(drop)
