@@ -277,6 +277,20 @@ pub fn strict_cidr(text: &str) -> Vec<String> {
     }
 }
 
+/// For an address or CIDR that is read leniently. Upstream and nginx then take `010.0.0.1` for `10.0.0.1`.
+pub fn without_leading_zeros(address: &str) -> String {
+    let mut trimmed = String::new();
+    for mut part in address.split_inclusive(['.', ':', '/']) {
+        while let Some(rest) = part.strip_prefix('0')
+            && rest.starts_with(|next: char| next.is_ascii_hexdigit())
+        {
+            part = rest;
+        }
+        trimmed.push_str(part);
+    }
+    trimmed
+}
+
 /// A DNS subdomain whose first label is `*`.
 pub fn wildcard_subdomain(text: &str) -> Vec<String> {
     let mut errors = Vec::new();

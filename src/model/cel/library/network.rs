@@ -58,7 +58,6 @@ fn parse_cidr(text: &str) -> Result<Network, EvalError> {
     let parse_error =
         |reason: String| error(format!("{CIDR_PARSE_ERROR}: netip.ParsePrefix({}): {reason}", quote(text)));
     let (address, length) = text.rsplit_once('/').ok_or_else(|| parse_error("no '/'".to_owned()))?;
-    // Unlike Go and the standard library, `ipnet` would accept octets with leading zeros.
     if address.parse::<IpAddr>().is_err() {
         return Err(parse_error(format!("ParseAddr({}): unable to parse IP", quote(address))));
     }

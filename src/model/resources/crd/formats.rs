@@ -3,6 +3,7 @@
 //! Mirrors Kubernetes' `staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/validation/formats.go`.
 
 use super::Type;
+use raftsman_apimachinery::format::without_leading_zeros;
 use raftsman_apimachinery::{duration, format};
 use regex::Regex;
 use std::net::{IpAddr, Ipv6Addr};
@@ -140,20 +141,6 @@ fn is_isbn10(text: &str) -> bool {
 fn is_isbn13(text: &str) -> bool {
     let number = without_isbn_separators(text);
     matches_pattern!(&number, "[0-9]{13}") && weighted_sum(&number, [1, 3].into_iter().cycle()).is_multiple_of(10)
-}
-
-/// Upstream reads `010.0.0.1` as `10.0.0.1`.
-fn without_leading_zeros(address: &str) -> String {
-    let mut trimmed = String::new();
-    for mut part in address.split_inclusive(['.', ':', '/']) {
-        while let Some(rest) = part.strip_prefix('0')
-            && rest.starts_with(|next: char| next.is_ascii_hexdigit())
-        {
-            part = rest;
-        }
-        trimmed.push_str(part);
-    }
-    trimmed
 }
 
 /// Labels may have Unicode letters and symbols. A top-level domain has at least two characters, all letters.

@@ -41,14 +41,13 @@ pub fn endpoint(text: &str) -> Vec<String> {
 
 /// A network's CIDR, without host bits.
 pub fn cidr(text: &str) -> Vec<String> {
-    let errors = format::strict_cidr(text);
-    let Some((address, length)) = text.split_once('/').filter(|_| errors.is_empty()) else {
-        return errors;
-    };
-
-    if address.parse::<IpAddr>().is_err() || length.len() > 1 && length.starts_with('0') {
+    if let Some((address, length)) = text.split_once('/')
+        && let Some(parsed) = parse_sloppy(address)
+        && format::strict_cidr(&format!("{parsed}/{length}")).is_empty()
+        && (address.parse::<IpAddr>().is_err() || length.len() > 1 && length.starts_with('0'))
+    {
         return vec!["must not have leading 0s in IP or prefix length".to_owned()];
     }
 
-    Vec::new()
+    format::strict_cidr(text)
 }

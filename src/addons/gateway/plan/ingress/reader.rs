@@ -103,7 +103,8 @@ pub fn list(text: &str) -> impl Iterator<Item = &str> {
 /// Parses a list of CIDRs and addresses.
 pub fn ranges(text: &str) -> Result<Vec<IpNet>, String> {
     let range = |item: &str| {
-        let parsed = item.parse::<IpNet>().or_else(|_| item.parse::<IpAddr>().map(IpNet::from));
+        let plain = raftsman_apimachinery::format::without_leading_zeros(item);
+        let parsed = plain.parse::<IpNet>().or_else(|_| plain.parse::<IpAddr>().map(IpNet::from));
         parsed.map_err(|_| format!("{:?} is neither a CIDR nor an IP address", item.get(..64).unwrap_or(item)))
     };
     list(text).map(range).collect()
@@ -155,4 +156,14 @@ impl<'a> Url<'a> {
 
 pub fn is_host_name(text: &str) -> bool {
     text.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_range_may_have_leading_zeros() {
+        assert_eq!(ranges("192.168.001.0/24, 2001:0db8::/32"), ranges("192.168.1.0/24,2001:db8::/32"));
+    }
 }
