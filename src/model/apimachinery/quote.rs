@@ -1,6 +1,8 @@
 //! Go-compatible string quoting (`%q`).
 
+use regex::Regex;
 use std::fmt::Write;
+use std::sync::LazyLock;
 
 /// Double-quotes a string, escaping non-printable characters.
 pub fn quote(text: &str) -> String {
@@ -29,12 +31,14 @@ pub fn quote(text: &str) -> String {
     out
 }
 
-/// Rust's `escape_debug` agrees with Go, except that it escapes a leading combining character; hence the prefix.
+/// Go's `unicode.IsPrint`.
 fn is_printable(ch: char) -> bool {
+    static GRAPHIC: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new(r"[\p{L}\p{M}\p{N}\p{P}\p{S}]").ok());
+
     if ch.is_ascii() {
         return !ch.is_ascii_control();
     }
-    !format!("a{ch}").escape_debug().to_string().contains("\\u{")
+    GRAPHIC.as_ref().is_some_and(|graphic| graphic.is_match(ch.encode_utf8(&mut [0; 4])))
 }
 
 #[cfg(test)]
