@@ -18,12 +18,12 @@ pub(super) fn parse(text: &str) -> Result<(IdedExpr, SourceInfo), Vec<Issue>> {
         ));
     }
 
-    // The parser recurses into chains such as `a.b.c` without a limit of its own.
+    // The parser builds the tree of a chain such as `a.b.c` before it applies its own limit.
     if estimate_depth(text) > 2 * MAX_EXPRESSION_DEPTH {
         return reject(too_deep_message(MAX_EXPRESSION_DEPTH));
     }
 
-    let parser = cel::Env::default().parser();
+    let parser = cel::Env::default().parser().max_recursion_depth(MAX_EXPRESSION_DEPTH as u16);
     // The parser is not known to panic. If it does, fail the expression, not the server.
     match panic_guard::try_catch(|| parser.parse_with_source_info(text)) {
         Ok(Ok(parsed)) => Ok(parsed),
@@ -46,12 +46,8 @@ fn issues(parse_errors: &cel::ParseErrors) -> Vec<Issue> {
     reported
         .map(|error| {
             let position = |at: isize| usize::try_from(at).unwrap_or(0);
-            let message = match error.msg.split_once("Recursion limit of ") {
-                Some((_, rest)) => too_deep_message(
-                    rest.split(' ').next().and_then(|limit| limit.parse().ok()).unwrap_or(MAX_EXPRESSION_DEPTH),
-                ),
-                None => error.msg.clone(),
-            };
+            let is_too_deep = error.msg.contains("Recursion limit of ");
+            let message = if is_too_deep { too_deep_message(MAX_EXPRESSION_DEPTH) } else { error.msg.clone() };
             Issue { line: position(error.pos.0).max(1), column: position(error.pos.1).saturating_sub(1), message }
         })
         .collect()
