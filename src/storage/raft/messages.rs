@@ -114,7 +114,7 @@ mod tests {
             AsyncRuntime = crate::rt::RaftRuntime,
     );
 
-    const VOTE: &[u8] = &[7, 2, 1];
+    const VOTE: &[u8] = &[7, 1, 2, 1];
     const LOG_ID: &[u8] = &[5, 0xac, 0x02];
     const MEMBERSHIP: &[u8] = b"\x01\x01\x02\x01\x02\x02m2\x03h:1";
 

@@ -162,7 +162,8 @@ async fn node_notices_a_lost_peer_and_its_return() {
 async fn other_hosts_cannot_use_a_node_as_a_router_to_remote_pods() {
     let (lab, a, b) = two_clusters().await;
     for pod in [&a, &b] {
-        let route = RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(pod.ip, 32).gateway(lab.hosts[0].ip);
+        let route =
+            RouteMessageBuilder::<Ipv4Addr>::new_static().destination_prefix(pod.ip, 32).gateway(lab.hosts[0].ip);
         lab.outside.handle().route().add(route.build()).execute().await.unwrap();
     }
     probe(&lab.outside, &format!("{}:8080", a.ip));

@@ -272,10 +272,10 @@ impl Lab {
         let handle = netns.handle();
         up(&handle, "lo", &[]).await;
         up(&handle, "eth0x", &addresses(ip, ip6)).await;
-        let default = rtnetlink::RouteMessageBuilder::<Ipv4Addr>::new().gateway(OUTSIDE).build();
+        let default = rtnetlink::RouteMessageBuilder::<Ipv4Addr>::new_static().gateway(OUTSIDE).build();
         handle.route().add(default).execute().await.unwrap();
         if self.dual {
-            let default = rtnetlink::RouteMessageBuilder::<Ipv6Addr>::new().gateway(OUTSIDE6).build();
+            let default = rtnetlink::RouteMessageBuilder::<Ipv6Addr>::new_static().gateway(OUTSIDE6).build();
             handle.route().add(default).execute().await.unwrap();
         }
 

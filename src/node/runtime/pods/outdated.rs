@@ -39,7 +39,9 @@ mod tests {
     use super::*;
     use crate::supervisor::protocol::{Reply, Request, SOCKET};
     use crate::supervisor::wire::{self, FrameReader};
+    use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
     use serde::de::DeserializeOwned;
+    use std::os::fd::AsFd as _;
     use std::os::unix::net::UnixListener;
 
     #[derive(serde::Deserialize)]
@@ -54,6 +56,8 @@ mod tests {
 
         let supervisor = std::thread::spawn(move || {
             let (socket, _) = listener.accept().unwrap();
+            // `fill` does not wait.
+            poll(&mut [PollFd::new(socket.as_fd(), PollFlags::POLLIN)], PollTimeout::NONE).unwrap();
             let mut inbox = FrameReader::default();
             inbox.fill(&socket).unwrap();
 
