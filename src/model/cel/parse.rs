@@ -7,6 +7,8 @@ use raftsman_util::panic_guard;
 /// Upstream's limit.
 const MAX_EXPRESSION_CHARS: usize = 100_000;
 pub(super) const MAX_EXPRESSION_DEPTH: usize = 250;
+/// For brackets and conditionals, which take far more of the parser's stack than a link in a chain.
+const MAX_NESTING: usize = 96;
 
 pub(super) fn parse(text: &str) -> Result<(IdedExpr, SourceInfo), Vec<Issue>> {
     let reject = |message: String| Err(vec![Issue::at(text, 0, message)]);
@@ -19,15 +21,18 @@ pub(super) fn parse(text: &str) -> Result<(IdedExpr, SourceInfo), Vec<Issue>> {
     }
 
     // The parser builds the tree of a chain such as `a.b.c` before it applies its own limit.
-    if estimate_depth(text) > 2 * MAX_EXPRESSION_DEPTH {
+    let estimate = estimate_depth(text);
+    if estimate.tree > 2 * MAX_EXPRESSION_DEPTH {
         return reject(too_deep_message(MAX_EXPRESSION_DEPTH));
     }
 
-    let parser = cel::Env::default().parser().max_recursion_depth(MAX_EXPRESSION_DEPTH as u16);
+    // The parser has one limit for both chains and nesting.
+    let limit = if estimate.nesting < MAX_NESTING { MAX_EXPRESSION_DEPTH } else { MAX_NESTING };
+    let parser = cel::Env::default().parser().max_recursion_depth(limit as u16);
     // The parser is not known to panic. If it does, fail the expression, not the server.
     match panic_guard::try_catch(|| parser.parse_with_source_info(text)) {
         Ok(Ok(parsed)) => Ok(parsed),
-        Ok(Err(error)) => Err(issues(&error)),
+        Ok(Err(error)) => Err(issues(&error, limit)),
         Err(_) => reject("Syntax error: failed to parse the expression".to_owned()),
     }
 }
@@ -36,7 +41,7 @@ pub(super) fn too_deep_message(limit: usize) -> String {
     format!("expression recursion limit exceeded: {limit}")
 }
 
-fn issues(parse_errors: &cel::ParseErrors) -> Vec<Issue> {
+fn issues(parse_errors: &cel::ParseErrors, limit: usize) -> Vec<Issue> {
     const SYNTAX: &str = "Syntax error: ";
 
     // If there are syntax errors, the other errors are only their consequences.
@@ -47,7 +52,7 @@ fn issues(parse_errors: &cel::ParseErrors) -> Vec<Issue> {
         .map(|error| {
             let position = |at: isize| usize::try_from(at).unwrap_or(0);
             let is_too_deep = error.msg.contains("Recursion limit of ");
-            let message = if is_too_deep { too_deep_message(MAX_EXPRESSION_DEPTH) } else { error.msg.clone() };
+            let message = if is_too_deep { too_deep_message(limit) } else { error.msg.clone() };
             Issue { line: position(error.pos.0).max(1), column: position(error.pos.1).saturating_sub(1), message }
         })
         .collect()
@@ -69,9 +74,17 @@ impl Level {
     }
 }
 
-/// An upper bound on the depth of the syntax tree, computed without parsing.
-fn estimate_depth(text: &str) -> usize {
+/// Upper bounds, computed without parsing.
+struct Depth {
+    /// Of the syntax tree.
+    tree: usize,
+    /// Of brackets and conditionals.
+    nesting: usize,
+}
+
+fn estimate_depth(text: &str) -> Depth {
     let mut levels = vec![Level::default()];
+    let mut brackets = 0;
     let mut rest = text;
 
     while let Some(next) = rest.chars().next() {
@@ -96,6 +109,7 @@ fn estimate_depth(text: &str) -> usize {
             }
             '(' | '{' | '[' => {
                 add_link(&mut levels);
+                brackets = brackets.max(levels.len());
                 levels.push(Level::default());
                 after
             }
@@ -121,11 +135,12 @@ fn estimate_depth(text: &str) -> usize {
         };
     }
 
-    levels.iter_mut().rev().fold(0, |inner, level| {
+    let tree = levels.iter_mut().rev().fold(0, |inner, level| {
         level.inner = level.inner.max(inner);
         level.end_chain();
         level.deepest
-    })
+    });
+    Depth { tree, nesting: brackets + text.matches('?').count() }
 }
 
 fn add_link(levels: &mut [Level]) {
@@ -181,7 +196,7 @@ mod tests {
             ("'", 0),
             ("'\\", 0),
         ] {
-            assert_eq!(estimate_depth(text), expected, "{text}");
+            assert_eq!(estimate_depth(text).tree, expected, "{text}");
         }
     }
 }
