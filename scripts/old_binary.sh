@@ -54,7 +54,9 @@ unpack() {
   git show "$settings:Cargo.toml" | manifest_tables profiles >>"$source/Cargo.toml"
 
   # With a wrapper of its own, a release does not mistake the crates of another for its own; see use_script_settings.
-  cp scripts/rustc_wrapper.sh "$source/scripts/"
+  # The release also denies lints that have since been extended.
+  sed 's/^exec .*/& --cap-lints warn/' scripts/rustc_wrapper.sh >"$source/scripts/rustc_wrapper.sh"
+  chmod +x "$source/scripts/rustc_wrapper.sh"
 }
 
 build() {
