@@ -199,7 +199,7 @@ async fn send_once(
         let outcome = match error {
             SendError::InvalidBody => return AttemptError::InvalidBody,
             SendError::Unsent => AttemptError::Unsent,
-            SendError::Lost(_) => AttemptError::Lost,
+            SendError::Lost(_) | SendError::TooManyFields => AttemptError::Lost,
         };
 
         tracing::debug!(%pod, %error, "upstream request failed");

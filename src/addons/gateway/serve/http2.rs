@@ -2,7 +2,7 @@
 
 use crate::plan::budget::TENANT_WINDOW_BYTES;
 use crate::serve::body::RequestBody;
-use crate::serve::limits::{buffer_bytes, header_list_bytes};
+use crate::serve::limits::{buffer_bytes, has_too_many_fields, header_list_bytes};
 use crate::serve::sender::{SendError, copy_or_take, unpack};
 use crate::serve::slots::Slot;
 use crate::serve::socket::UnreadData;
@@ -58,6 +58,7 @@ pub struct Connection {
     sender: SendRequest<RequestBody>,
     dispatcher: Arc<Dispatcher>,
     unread: UnreadData,
+    is_tenant: bool,
 }
 
 impl Connection {
@@ -76,7 +77,7 @@ impl Connection {
         let polled = Arc::clone(&dispatcher);
         tokio::spawn(std::future::poll_fn(move |context| polled.poll(context)));
 
-        Ok(Self { sender, dispatcher, unread })
+        Ok(Self { sender, dispatcher, unread, is_tenant })
     }
 }
 
@@ -98,7 +99,12 @@ impl Stream {
 
         let mut sender = self.0.sender.clone();
         let sent = sender.try_send_request(copy_or_take(request)).await;
-        unpack(sent, request)
+        let response = unpack(sent, request)?;
+
+        if has_too_many_fields(response.headers(), self.0.is_tenant) {
+            return Err(SendError::TooManyFields);
+        }
+        Ok(response)
     }
 }
 

@@ -26,6 +26,9 @@ pub enum SendError {
     /// The request may or may not have been processed.
     #[error(transparent)]
     Lost(hyper::Error),
+    /// The request was processed. Over HTTP/1, hyper reports this as [`Self::Lost`].
+    #[error("the response has too many header fields")]
+    TooManyFields,
     /// This says nothing about the backend.
     #[error("failed to read the client's body")]
     InvalidBody,

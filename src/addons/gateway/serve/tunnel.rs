@@ -80,7 +80,7 @@ pub async fn open(
                 break (parts, connection);
             }
             Err(SendError::InvalidBody) => return Err(ForwardError::InvalidBody),
-            Err(SendError::Lost(_)) => return Err(ForwardError::NoResponse),
+            Err(SendError::Lost(_) | SendError::TooManyFields) => return Err(ForwardError::NoResponse),
             Err(SendError::Unsent) => {}
         }
     };

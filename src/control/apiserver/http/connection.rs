@@ -55,8 +55,9 @@ const NEXT_REQUEST_GRACE_PERIOD: Duration = Duration::from_secs(1);
 const MAX_CONCURRENT_STREAMS: u32 = 1000;
 /// Maximum size of a request's headers, in both protocols.
 pub(crate) const MAX_HEADER_BYTES: usize = 512 << 10;
-/// hyper allocates this many entries to parse an HTTP/1 head. Its default of 100 is too low to impersonate many groups.
-pub(crate) const MAX_HEADER_FIELDS: usize = 1000;
+/// Maximum number of a request's header fields, in both protocols. hyper allocates this many entries to parse an HTTP/1
+/// head, and its default of 100 is too low to impersonate many groups.
+pub(crate) const MAX_HEADER_FIELDS: usize = 2000;
 /// Maximum response bytes that an HTTP/2 connection encrypts and writes in one poll. Other tasks on its thread wait
 /// meanwhile.
 const MAX_SEND_BUFFER_SIZE: usize = 128 * 1024;
@@ -276,7 +277,7 @@ impl RequestService {
             request.extensions_mut().insert(self.upgrade.clone());
         }
 
-        let memory = self.memory.reserve(&request);
+        let memory = check_header_fields(&request).and_then(|()| self.memory.reserve(&request));
         let authn = self.check_certificate();
         let handler = self.handler.clone();
         let rejected_peer = self.over_limit.then_some(self.peer.ip());
@@ -318,6 +319,16 @@ impl RequestService {
 
         self.client.authn.clone()
     }
+}
+
+/// hyper counts the fields only in HTTP/1.
+fn check_header_fields(request: &Request<Incoming>) -> Result<(), Status> {
+    if request.headers().len() <= MAX_HEADER_FIELDS {
+        return Ok(());
+    }
+
+    let message = format!("the request has more than {MAX_HEADER_FIELDS} header fields; send fewer");
+    Err(Status::new(431, "RequestEntityTooLarge", message))
 }
 
 fn too_many_connections(address: IpAddr) -> Status {

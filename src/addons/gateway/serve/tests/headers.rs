@@ -58,18 +58,33 @@ async fn request_limits_do_not_depend_on_the_http_version() {
 }
 
 #[tokio::test]
-async fn large_response_headers_pass_from_a_backend_of_either_version() {
-    let pod = FakePod::start(|_| {
-        let mut response = Response::new(full(""));
-        response.headers_mut().insert("set-cookie", HeaderValue::try_from("a".repeat(30_000)).unwrap());
-        std::future::ready(response)
-    })
-    .await;
+async fn response_limits_do_not_depend_on_the_http_version() {
+    let own = &*TENANT.replace("shop", "default");
 
-    for port in ["number: 1", "name: h2"] {
-        let proxy = start_proxy(&CATCH_ALL_INGRESS.replace("number: 1", port), &[&pod]);
+    for (tenant, count, value_bytes, expected) in
+        [("", 1, 30_000, 200), ("", 900, 1, 200), ("", 1001, 1, 502), (own, 150, 1, 200), (own, 201, 1, 502)]
+    {
+        let pod = FakePod::start(move |_| {
+            let mut response = Response::new(full(""));
+            for _ in 0..count {
+                response.headers_mut().append("set-cookie", HeaderValue::try_from("a".repeat(value_bytes)).unwrap());
+            }
+            std::future::ready(response)
+        })
+        .await;
 
-        assert_eq!(send(&proxy, Request::get("/"), "").await.status(), StatusCode::OK, "{port}");
-        proxy.stop(Duration::from_secs(5)).await;
+        for port in ["number: 1", "name: h2"] {
+            let proxy = start_proxy(&format!("{tenant}{}", CATCH_ALL_INGRESS.replace("number: 1", port)), &[&pod]);
+
+            let stream = TcpStream::connect(proxy.listener_configs[0].address).await.unwrap();
+            let mut stream = BufReader::new(stream);
+            stream.write_all(b"GET / HTTP/1.1\r\nhost: a.com\r\nconnection: close\r\n\r\n").await.unwrap();
+
+            let mut line = String::new();
+            stream.read_line(&mut line).await.unwrap();
+            assert!(line.starts_with(&format!("HTTP/1.1 {expected}")), "{count} fields from port {port}: {line}");
+
+            proxy.stop(Duration::from_secs(5)).await;
+        }
     }
 }

@@ -149,19 +149,23 @@ async fn a_connection_refuses_requests_beyond_its_memory() {
 async fn both_http_versions_accept_the_same_headers() {
     let server = start_server().await;
 
-    let request = || {
-        let request = Request::get(format!("https://{}/version", server.address));
-        let request = (2..MAX_HEADER_FIELDS).fold(request, |request, number| request.header("x-group", number));
-        request.header("cookie", "c".repeat(MAX_HEADER_BYTES * 7 / 8)).body(Empty::<Bytes>::new()).unwrap()
-    };
+    for (fields, cookie_bytes, expected) in
+        [(MAX_HEADER_FIELDS, MAX_HEADER_BYTES * 3 / 4, 200), (MAX_HEADER_FIELDS + 1, 1, 431)]
+    {
+        let request = || {
+            let request = Request::get(format!("https://{}/version", server.address));
+            let request = (1..fields).fold(request, |request, number| request.header("x-group", number));
+            request.header("cookie", "c".repeat(cookie_bytes)).body(Empty::<Bytes>::new()).unwrap()
+        };
 
-    let io = TokioIo::new(server.connect(server.admin(), b"http/1.1").await);
-    let (mut sender, connection) = http1::handshake(io).await.unwrap();
-    tokio::spawn(connection);
-    assert_eq!(sender.send_request(request()).await.unwrap().status(), 200);
+        let io = TokioIo::new(server.connect(server.admin(), b"http/1.1").await);
+        let (mut sender, connection) = http1::handshake(io).await.unwrap();
+        tokio::spawn(connection);
+        assert_eq!(sender.send_request(request()).await.unwrap().status(), expected, "{fields} over HTTP/1.1");
 
-    let io = TokioIo::new(server.connect(server.admin(), b"h2").await);
-    let (mut sender, connection) = http2::handshake(TokioExecutor::new(), io).await.unwrap();
-    tokio::spawn(connection);
-    assert_eq!(sender.send_request(request()).await.unwrap().status(), 200);
+        let io = TokioIo::new(server.connect(server.admin(), b"h2").await);
+        let (mut sender, connection) = http2::handshake(TokioExecutor::new(), io).await.unwrap();
+        tokio::spawn(connection);
+        assert_eq!(sender.send_request(request()).await.unwrap().status(), expected, "{fields} over HTTP/2");
+    }
 }
