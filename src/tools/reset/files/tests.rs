@@ -63,6 +63,22 @@ fn deletes_all_of_a_host_and_volumes_only_on_request() {
 }
 
 #[test]
+fn copies_of_replicated_volumes_are_deleted_only_on_request() {
+    const COPY: &str = "raftsman/node/replicated/pvc-2/image";
+
+    for (delete_volumes, left) in [(false, &["etc", "kubelet", "log", COPY][..]), (true, &["etc", "kubelet", "log"])] {
+        let machine = Machine::new();
+        machine.create(&OWN);
+        machine.create(&[COPY, "raftsman/node/volume-process/log"]);
+
+        let plan = reset(&machine.host(json!({})).unwrap(), FileOptions { delete_volumes, ..FileOptions::default() });
+
+        assert_eq!(machine.leaves(), left);
+        assert_eq!(plan.kept.len(), usize::from(!delete_volumes), "{:?}", plan.kept);
+    }
+}
+
+#[test]
 fn fault_disks_are_unmounted_and_deleted_only_on_request() {
     let image = "raftsman/node/fault-disks/pvc-2/image";
     let mount_point = "raftsman/node/fault-disks/pvc-2/mount";

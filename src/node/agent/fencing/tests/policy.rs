@@ -154,3 +154,27 @@ fn local_volume_pod_is_not_fenced() {
     let granted = Pod { status: Some(serde_json::from_value(status).unwrap()), ..pod };
     assert!(fixture.fencing.fences(&granted), "a leader would release it once it is annotated `freeze`");
 }
+
+#[test]
+fn replicated_volumes_replace_the_nodes_lease_unless_the_pod_has_another_claim() {
+    let fixture = Fixture::new(3);
+    for (name, driver) in [("replicated", raftsman_api::replicated::DRIVER), ("disk", "disks.example.com")] {
+        let claim = json!({ "spec": { "volumeName": name } });
+        let volume =
+            json!({ "metadata": { "name": name }, "spec": { "csi": { "driver": driver, "volumeHandle": name } } });
+
+        let mut cache = fixture.cache.write();
+        cache.put("persistentvolumeclaims", &("x".to_owned(), name.to_owned()), claim.to_string().as_bytes()).unwrap();
+        cache.put("persistentvolumes", &(String::new(), name.to_owned()), volume.to_string().as_bytes()).unwrap();
+    }
+
+    for (claims, is_fenced) in [(&["replicated"][..], false), (&["replicated", "disk"], true), (&["disk"], true)] {
+        let volumes: Vec<Value> = claims
+            .iter()
+            .map(|claim| json!({ "name": claim, "persistentVolumeClaim": { "claimName": claim } }))
+            .collect();
+        let pod = json!({ "metadata": { "namespace": "x" }, "spec": { "containers": [], "volumes": volumes } });
+
+        assert_eq!(fixture.fencing.fences(&serde_json::from_value(pod).unwrap()), is_fenced, "{claims:?}");
+    }
+}

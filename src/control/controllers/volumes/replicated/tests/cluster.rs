@@ -1,127 +1,13 @@
-//! The controller together with the binder and the pod garbage collector. The tests play the nodes.
+//! A volume's life, from its claim to its deletion.
 
-use crate::machines::Machines;
-use crate::pod_gc::PodGc;
-use crate::volumes::{PersistentVolumeController, ReplicatedVolumeController};
-use crate::{HeartbeatTable, Heartbeats};
-use k8s_openapi::api::core::v1::PersistentVolume;
+use super::fixture::{Fixture, LINEAGE, held_by};
+use crate::volumes::PersistentVolumeController;
+use raftsman_api::fencing;
 use raftsman_api::replicated::*;
-use raftsman_api::volumes::{DELETE_ORDER, SELECTED_NODE};
-use raftsman_config::FencingMode;
-use raftsman_reconciler::objects::{self, CLAIMS, NODES, PODS, STORAGE_CLASSES, VOLUMES};
-use raftsman_reconciler::testing::Cluster;
-use raftsman_state::{Key, level};
+use raftsman_api::volumes::DELETE_ORDER;
+use raftsman_reconciler::objects::{CLAIMS, NODES, PODS, STORAGE_CLASSES, VOLUMES};
+use raftsman_state::Key;
 use serde_json::{Value, json};
-use std::sync::Arc;
-use std::time::Duration;
-
-const LINEAGE: u64 = 7;
-
-struct Fixture {
-    cluster: Cluster,
-    heartbeats: Arc<HeartbeatTable>,
-}
-
-impl Fixture {
-    /// One node in each of `zones`, named n1, n2, …
-    fn new(level: u32, zones: &[&str]) -> Self {
-        let mut cluster = Cluster::default();
-        cluster.state.apply(1, &level::report(&cluster.view(), 1, level, "test").unwrap());
-        cluster.state.apply(1, &level::raise(&cluster.view(), &[1], 1).unwrap());
-
-        let storage = NodeStorage { max_size: 10 << 30, ..NodeStorage::default() }.annotation();
-        for (index, zone) in zones.iter().enumerate() {
-            cluster.put(json!({
-                "apiVersion": "v1", "kind": "Node", "spec": {},
-                "metadata": {
-                    "name": format!("n{}", index + 1),
-                    "labels": { "topology.kubernetes.io/zone": zone }, "annotations": { STORAGE_ANNOTATION: storage },
-                },
-                "status": { "conditions": [{ "type": "Ready", "status": "True" }] },
-            }));
-        }
-
-        let mut fixture = Self { cluster, heartbeats: Arc::default() };
-        fixture.settle();
-        fixture
-    }
-
-    fn settle(&mut self) {
-        let heartbeats: Arc<dyn Heartbeats> = self.heartbeats.clone();
-        let fencing_mode = FencingMode::Auto;
-        let machines = Machines { heartbeats: heartbeats.clone(), configured_grace_period: None };
-
-        let replication = ReplicatedVolumeController { machines, fencing_mode, creates_class: true };
-        let gc = PodGc { terminated_threshold: 0, heartbeats, fencing_deadline: Duration::from_secs(30), fencing_mode };
-        self.cluster.settle(&[&replication, &PersistentVolumeController, &gc]);
-    }
-
-    fn add_claim(&mut self, change: impl FnOnce(&mut Value)) -> Key {
-        let mut claim = json!({
-            "apiVersion": "v1", "kind": "PersistentVolumeClaim",
-            "metadata": { "name": "data", "namespace": "x", "uid": "c", "annotations": { SELECTED_NODE: "n1" } },
-            "spec": { "storageClassName": CLASS, "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "1Gi" } } },
-        });
-        change(&mut claim["spec"]);
-
-        self.cluster.put(claim).key.clone()
-    }
-
-    fn add_pod(&mut self, name: &str, node: &str) -> Key {
-        let volumes = json!([{ "name": "data", "persistentVolumeClaim": { "claimName": "data" } }]);
-        let pod = self.cluster.put(json!({
-            "apiVersion": "v1", "kind": "Pod", "metadata": { "name": name, "namespace": "x", "uid": name },
-            "spec": { "containers": [], "nodeName": node, "volumes": volumes },
-            "status": { "phase": "Running", "startTime": "2026-01-01T00:00:00Z" },
-        }));
-        self.settle();
-
-        pod.key.clone()
-    }
-
-    fn volume_key() -> Key {
-        Key::new(&VOLUMES, "", "pvc-c")
-    }
-
-    fn record(&self) -> Record {
-        Record::of(&objects::get::<PersistentVolume>(&self.cluster.view(), &Self::volume_key()).unwrap().1)
-    }
-
-    fn set_reports(&mut self, report: impl Fn(u64) -> CopyReport) {
-        let reports: Reports = (1..=3).map(|member| (format!("n{member}"), report(member))).collect();
-        let text = json!(reports).to_string();
-
-        self.cluster
-            .edit(&Self::volume_key(), |volume| volume["metadata"]["annotations"][REPORTS_ANNOTATION] = text.into());
-        self.settle();
-    }
-
-    /// n1, n2 and n3 report healthy copies.
-    fn report_group(&mut self, epoch: u64, holder: Option<Holder>) {
-        let members = (1..=3).map(|id| Member { id, node: format!("n{id}"), is_voter: true, is_leaving: false });
-        let group = Group { size: 1 << 30, epoch, holder, membership: 9, members: members.collect() };
-
-        self.set_reports(|member| CopyReport {
-            state: CopyState::Running(CopyId { lineage: LINEAGE, member }),
-            group: Some(group.clone()),
-            is_current: true,
-            ..CopyReport::default()
-        });
-    }
-
-    fn with_bound_claim() -> Self {
-        let mut fixture = Self::new(FIRST_LEVEL, &["a", "b", "c"]);
-        fixture.add_claim(|_| {});
-        fixture.settle();
-        fixture.report_group(0, None);
-
-        fixture
-    }
-}
-
-fn held_by(node: &str, is_revoked: bool) -> Option<Holder> {
-    Some(Holder { node: node.to_owned(), is_revoked })
-}
 
 #[test]
 fn the_class_exists_only_from_level_5() {
@@ -162,20 +48,24 @@ fn a_claim_that_cannot_be_served_gets_an_event_and_no_volume() {
 }
 
 #[test]
+fn a_claim_is_told_why_a_node_cannot_hold_copies() {
+    let mut fixture = Fixture::new(FIRST_LEVEL, &["a", "b", "c"]);
+    let unsupported = Some("it has no FUSE".to_owned());
+    fixture.set_storage("n3", &NodeStorage { max_size: 10 << 30, unsupported, ..NodeStorage::default() });
+    let claim = fixture.add_claim(|_| {});
+
+    let plan = fixture.cluster.step(&PersistentVolumeController, &claim).to_string();
+    assert!(plan.contains("node n3 cannot hold copies: it has no FUSE"), "{plan}");
+}
+
+#[test]
 fn a_pod_is_released_only_after_its_group_has_released_the_attachment() {
     let mut fixture = Fixture::with_bound_claim();
     let pod = fixture.add_pod("old", "n1");
     fixture.report_group(1, held_by("n1", false));
 
-    fixture.cluster.advance(1000);
-    fixture
-        .cluster
-        .edit(&Key::new(&NODES, "", "n1"), |node| node["status"]["conditions"][0]["status"] = "Unknown".into());
-    for second in 0..10 {
-        fixture.cluster.advance(1);
-        fixture.heartbeats.record("n2", Duration::from_secs(1001 + second));
-    }
-    fixture.settle();
+    fixture.lose_node("n1");
+    fixture.wait(10);
     assert_eq!(fixture.record().task, None, "the pod has not been evicted");
 
     fixture.cluster.delete(fixture.cluster.json(&pod), Some(30), None);
@@ -191,6 +81,157 @@ fn a_pod_is_released_only_after_its_group_has_released_the_attachment() {
         fixture.record().attachment,
         Some(Attachment { node: "n2".to_owned(), epoch: 2, pods: ["new".to_owned()].into() })
     );
+}
+
+#[test]
+fn a_pod_with_a_claim_of_another_class_also_waits_for_its_nodes_lease() {
+    let mut fixture = Fixture::with_bound_claim();
+    fixture.cluster.edit(&Key::new(&NODES, "", "n1"), |node| {
+        node["metadata"]["annotations"][fencing::ANNOTATION] = fencing::FREEZE.into();
+    });
+    fixture.cluster.put(json!({
+        "apiVersion": "v1", "kind": "PersistentVolumeClaim",
+        "metadata": { "name": "disk", "namespace": "x", "uid": "d" }, "spec": { "volumeName": "disk" },
+    }));
+    fixture.cluster.put(json!({
+        "apiVersion": "v1", "kind": "PersistentVolume", "metadata": { "name": "disk" },
+        "spec": {
+            "claimRef": { "namespace": "x", "name": "disk", "uid": "d" },
+            "csi": { "driver": "disks.example.com", "volumeHandle": "h" },
+        },
+    }));
+
+    evict_from_lost_node(&mut fixture, json!({ "name": "disk", "persistentVolumeClaim": { "claimName": "disk" } }));
+    assert_eq!(fixture.record().task.unwrap().operation, Operation::Revoke { lineage: LINEAGE, epoch: 1 });
+
+    fixture.report_group(1, None);
+    fixture.wait(23);
+    assert_eq!(fixture.cluster.names(&PODS), ["db"]);
+
+    fixture.wait(1);
+    assert!(fixture.cluster.names(&PODS).is_empty());
+}
+
+#[test]
+fn a_pod_whose_other_data_stays_behind_is_never_released_and_keeps_its_volume_for_six_minutes() {
+    let mut fixture = Fixture::with_bound_claim();
+    evict_from_lost_node(&mut fixture, json!({ "name": "host", "hostPath": { "path": "/data" } }));
+
+    fixture.wait(349);
+    assert_eq!(fixture.record().task, None);
+
+    fixture.wait(1);
+    assert_eq!(fixture.record().task.unwrap().operation, Operation::Revoke { lineage: LINEAGE, epoch: 1 });
+
+    fixture.report_group(1, None);
+    assert_eq!(fixture.cluster.names(&PODS), ["db"]);
+}
+
+/// The fenced pod `db` has the replicated volume and another. It is evicted 10 s after its node's last heartbeat.
+fn evict_from_lost_node(fixture: &mut Fixture, other_volume: Value) {
+    let pod = fixture.add_pod("db", "n1");
+    fixture.cluster.edit(&pod, |pod| {
+        pod["spec"]["volumes"].as_array_mut().unwrap().push(other_volume);
+        pod["status"]["conditions"] = json!([{ "type": fencing::CONDITION, "status": "True" }]);
+    });
+    fixture.report_group(1, held_by("n1", false));
+
+    fixture.lose_node("n1");
+    fixture.wait(10);
+    fixture.cluster.delete(fixture.cluster.json(&pod), Some(30), None);
+    fixture.settle();
+}
+
+#[test]
+fn a_lost_copy_is_replaced_after_ten_minutes_and_events_report_it() {
+    let mut fixture = Fixture::new(FIRST_LEVEL, &["a", "b", "c", "a"]);
+    fixture.add_claim(|_| {});
+    fixture.settle();
+    fixture.report_group(0, None);
+
+    fixture.lose_node("n3");
+    let plan = fixture.step();
+    assert!(plan.contains("VolumeDegraded") && plan.contains("node n3 is not ready"), "{plan}");
+
+    fixture.wait(599);
+    assert!(!fixture.record().nodes.contains_key("n4"));
+
+    fixture.wait(1);
+    let copy = CopyId { lineage: LINEAGE, member: 4 };
+    let empty = CopyReport { state: CopyState::Running(copy), ..CopyReport::default() };
+    fixture.edit_reports(|reports| reports.extend([("n4".to_owned(), empty)]));
+    assert!(fixture.step().contains("RebuildingCopy"));
+    let replacement = Operation::Add { copy, node: "n4".to_owned(), replaces: Some(3) };
+    assert_eq!(fixture.record().task.unwrap().operation, replacement);
+
+    let mut group = fixture.record().group.unwrap();
+    group.membership += 1;
+    group.members[2] = Member { id: 4, node: "n4".to_owned(), is_voter: true, is_leaving: false };
+    fixture.edit_reports(|reports| {
+        for (_, report) in reports.iter_mut().filter(|(node, _)| *node != "n3") {
+            report.group = Some(group.clone());
+            report.is_current = true;
+        }
+    });
+    let plan = fixture.step();
+    assert!(plan.contains("VolumeHealthy") && plan.contains("n1, n2, n4"), "{plan}");
+}
+
+#[test]
+fn a_claim_shows_its_new_size_only_once_the_copies_and_the_file_system_have_grown() {
+    const SIZE: u64 = 2 << 30;
+
+    let mut fixture = Fixture::with_bound_claim();
+    fixture.add_pod("db", "n1");
+    fixture.report_group(1, held_by("n1", false));
+
+    let claim = Key::new(&CLAIMS, "x", "data");
+    let request = |fixture: &mut Fixture, size: &str| {
+        fixture.cluster.edit(&claim, |claim| claim["spec"]["resources"]["requests"]["storage"] = size.into());
+        fixture.settle();
+    };
+    let status = |fixture: &Fixture| {
+        let status = &fixture.cluster.json(&claim)["status"];
+        json!([status["capacity"]["storage"], status["conditions"][0]["type"]])
+    };
+
+    request(&mut fixture, "20Gi");
+    assert_eq!(fixture.record().task, None);
+    assert!(fixture.record().health.message.contains("has too little free disk space"));
+
+    request(&mut fixture, "2Gi");
+    assert_eq!(fixture.record().task.unwrap().operation, Operation::Expand { size: SIZE });
+    assert_eq!(status(&fixture), json!(["1Gi", "Resizing"]));
+
+    fixture.edit_reports(|reports| {
+        reports.values_mut().flat_map(|report| &mut report.group).for_each(|group| group.size = SIZE);
+    });
+    fixture.settle();
+    assert_eq!(fixture.cluster.json(&Fixture::volume_key())["spec"]["capacity"]["storage"], "2Gi");
+    assert_eq!(status(&fixture), json!(["1Gi", "FileSystemResizePending"]));
+
+    for (resize, expected) in
+        [(Err("refused".to_owned()), json!(["1Gi", "NodeResizeError"])), (Ok(SIZE), json!(["2Gi", null]))]
+    {
+        fixture.edit_reports(|reports| reports.get_mut("n1").unwrap().resize = Some(resize));
+        fixture.settle();
+        assert_eq!(status(&fixture), expected);
+    }
+}
+
+#[test]
+fn a_retained_volume_keeps_its_copies() {
+    let mut fixture = Fixture::with_bound_claim();
+    let key = Fixture::volume_key();
+    fixture.cluster.edit(&key, |volume| volume["spec"]["persistentVolumeReclaimPolicy"] = "Retain".into());
+
+    fixture.cluster.remove(&Key::new(&CLAIMS, "x", "data"));
+    fixture.settle();
+
+    let volume = fixture.cluster.json(&key);
+    assert_eq!(volume["status"]["phase"], "Released");
+    assert!(volume["metadata"]["annotations"][DELETE_ORDER].is_null());
+    assert_eq!((fixture.record().task, fixture.record().health.state), (None, HealthState::Healthy));
 }
 
 #[test]
@@ -218,9 +259,7 @@ fn a_ready_node_is_left_to_flush_and_detach_before_its_volume_is_deleted() {
 fn a_volume_without_a_record_never_creates_copies() {
     let mut fixture = Fixture::with_bound_claim();
     let storage = NodeStorage { orphans: [("pvc-c".to_owned(), Orphan::default())].into(), ..NodeStorage::default() };
-    fixture.cluster.edit(&Key::new(&NODES, "", "n2"), |node| {
-        node["metadata"]["annotations"][STORAGE_ANNOTATION] = storage.annotation().into();
-    });
+    fixture.set_storage("n2", &storage);
     fixture.cluster.edit(&Fixture::volume_key(), |volume| volume["metadata"]["annotations"] = json!({}));
     fixture.settle();
 
@@ -262,9 +301,7 @@ fn a_node_that_claims_to_have_an_orphan_cannot_release_an_attachment() {
     fixture.report_group(1, held_by("n1", false));
 
     let storage = NodeStorage { orphans: [("pvc-c".to_owned(), Orphan::default())].into(), ..NodeStorage::default() };
-    fixture.cluster.edit(&Key::new(&NODES, "", "n4"), |node| {
-        node["metadata"]["annotations"][STORAGE_ANNOTATION] = storage.annotation().into();
-    });
+    fixture.set_storage("n4", &storage);
     fixture.settle();
 
     let group = fixture.record().group;
@@ -273,12 +310,7 @@ fn a_node_that_claims_to_have_an_orphan_cannot_release_an_attachment() {
         group: group.clone().map(|group| Group { holder: None, membership: u64::MAX, ..group }),
         ..CopyReport::default()
     };
-    fixture.cluster.edit(&Fixture::volume_key(), |volume| {
-        let annotation = &mut volume["metadata"]["annotations"][REPORTS_ANNOTATION];
-        let mut reports: Reports = serde_json::from_str(annotation.as_str().unwrap()).unwrap();
-        reports.insert("n4".to_owned(), forged);
-        *annotation = json!(reports).to_string().into();
-    });
+    fixture.edit_reports(|reports| reports.extend([("n4".to_owned(), forged)]));
     fixture.settle();
 
     assert_eq!(fixture.record().group, group);
