@@ -214,3 +214,11 @@ fn other_commands_recognize_a_written_plan() {
     assert_eq!(identity.namespace_path("n1"), Some(namespace));
     assert_eq!(identity.namespace_path("n2"), None);
 }
+
+#[test]
+fn nodes_have_no_thresholds_for_the_disk_that_they_share_with_the_machine() {
+    let plan = cluster(1, 1).unwrap();
+    let kubelet = plan.config(plan.host("n1").unwrap()).kubelet;
+
+    assert_eq!(Vec::from_iter(kubelet.hard_thresholds().into_keys()), ["memory.available"]);
+}
