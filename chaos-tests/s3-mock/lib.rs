@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
@@ -30,6 +31,8 @@ pub enum Fault {
     Unavailable(usize),
     /// Reads requests and never responds.
     Hang,
+    /// Responds to each request after this long.
+    Slow(Duration),
     Redirect,
     /// Acknowledges uploads, but stores only their first half.
     TruncateUploads,
@@ -125,6 +128,9 @@ async fn handle(state: Arc<Mutex<State>>, request: Request<Incoming>) -> hyper::
     if fault == Some(Fault::Hang) {
         state.lock().requests += 1;
         return std::future::pending().await;
+    }
+    if let Some(Fault::Slow(delay)) = fault {
+        tokio::time::sleep(delay).await;
     }
 
     let (mut response, mut content) = state.lock().respond(&request, body).into_parts();

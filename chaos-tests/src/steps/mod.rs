@@ -107,6 +107,7 @@ mod up_script;
 mod upgrade;
 mod vip;
 mod volume_backup;
+mod volume_backup_quality;
 mod volume_fencing;
 mod volume_move;
 
@@ -310,6 +311,7 @@ fn deaths() -> Vec<(&'static str, Step)> {
 fn clusters() -> Vec<(&'static str, Step)> {
     vec![
         ("deploy: a cluster is created, upgraded, resized and changed over SSH", deploy::lifecycle),
+        ("backup: each copy of a volume says what it is worth", volume_backup_quality::is_reported),
         ("families: pods and Services respond over IPv4 and IPv6", dual_stack::connectivity),
         ("tiebreaker: it wins only when it must, and hands over", tiebreaker::leads_last),
         ("systemd: readiness, exit statuses and a machine shutdown", systemd::service_lifecycle),

@@ -12,16 +12,16 @@ use raftsman_local::host::child_master;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
-const CLUSTER_NAME: &str = "e2e-two";
 
 /// Runs `check` on a new cluster of `m1`, which has both roles, and `nodes` more nodes.
 pub(super) fn with_cluster(c: &Cluster, nodes: u8, check: fn(&Cluster) -> Result<()>) -> Result<()> {
-    let cluster = Cluster { name: CLUSTER_NAME.to_owned(), ..c.clone() };
+    let cluster = Cluster { name: format!("{}-two", c.name), ..c.clone() };
+    let name = &cluster.name;
     let images = format!("--image-dir /nonexistent --image {}", busybox_archive()?.display());
-    let up = format!("up --name {CLUSTER_NAME} --masters 1 --both-roles --nodes {nodes} --no-sample {images}");
+    let up = format!("up --name {name} --masters 1 --both-roles --nodes {nodes} --no-sample {images}");
 
     let result = cluster.raftsman(&up)?.ok().and_then(|_| check(&cluster)).with_context(|| cluster.diagnostics());
-    let down = cluster.raftsman(&format!("down --name {CLUSTER_NAME}"))?.ok();
+    let down = cluster.raftsman(&format!("down --name {name}"))?.ok();
 
     result.and(down.map(drop))
 }
@@ -54,7 +54,7 @@ fn check_roles(c: &Cluster) -> Result<()> {
     })?;
     ensure!(child_master(agent).is_some(), "the agent did not outlive its master");
 
-    c.raftsman(&format!("host kill --process --name {CLUSTER_NAME} m1"))?.ok()?;
+    c.raftsman(&format!("host kill --process --name {} m1", c.name))?.ok()?;
     ensure!(c.k("get nodes --request-timeout=1s").is_err(), "the master outlived its host");
 
     Ok(())

@@ -14,11 +14,17 @@ use std::time::{Duration, Instant};
 const CLUSTER_KEYS: [&str; 2] = ["ca.key", "sa.key"];
 
 pub fn restore_from_mock(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
-    let config: Value = serde_yaml::from_str(&std::fs::read_to_string(c.dir().join("n1/config.yaml"))?)?;
-    let bridge = config["insecureRegistries"][0].as_str().context("the bridge's address")?;
-    let mock = MockS3::start(bridge.parse()?)?;
+    let mock = start_mock(c)?;
     deploy_workload(c)?;
     restore_all_masters(c, measurements, &mock.endpoint(), None)
+}
+
+/// On this machine's address in the cluster's network.
+pub(super) fn start_mock(c: &Cluster) -> Result<MockS3> {
+    let config: Value = serde_yaml::from_str(&std::fs::read_to_string(c.dir().join("n1/config.yaml"))?)?;
+    let bridge = config["insecureRegistries"][0].as_str().context("the bridge's address")?;
+
+    Ok(MockS3::start(bridge.parse()?)?)
 }
 
 /// With TLS, and enough data for a multipart upload.
@@ -128,7 +134,8 @@ pub(super) struct BackupSection(Vec<(PathBuf, String)>);
 impl BackupSection {
     pub(super) fn add(c: &Cluster, section: &Value) -> Result<Self> {
         let mut originals = Self(Vec::new());
-        for path in c.masters().map(|master| c.dir().join(master).join("config.yaml")) {
+        let paths = c.masters().map(|master| c.dir().join(master).join("config.yaml"));
+        for path in paths.into_iter().filter(|path| path.exists()) {
             let text = std::fs::read_to_string(&path)?;
             let mut config: Value = serde_yaml::from_str(&text)?;
             config["backup"] = section.clone();

@@ -31,7 +31,7 @@ fn manifest() -> String {
     json!({ "apiVersion": "v1", "kind": "List", "items": [namespace, claim("a"), claim("b"), writer] }).to_string()
 }
 
-fn pod(name: &str, script: &str, claims: &[&str]) -> serde_json::Value {
+pub(super) fn pod(name: &str, script: &str, claims: &[&str]) -> serde_json::Value {
     let mounts: Vec<_> =
         claims.iter().map(|claim| json!({ "name": claim, "mountPath": format!("/{claim}") })).collect();
     let volumes: Vec<_> =
@@ -109,12 +109,12 @@ pub fn restore_with_data(c: &Cluster, measurements: &mut Measurements) -> Result
     c.k("delete namespace data --timeout=60s").map(drop)
 }
 
-fn read(c: &Cluster, pod: &str, path: &str) -> Result<String> {
+pub(super) fn read(c: &Cluster, pod: &str, path: &str) -> Result<String> {
     c.k(&format!("-n data exec {pod} -- cat {path}"))
 }
 
 /// Fails unless the lines count from 1 without a gap.
-fn count_rows(text: &str) -> Result<usize> {
+pub(super) fn count_rows(text: &str) -> Result<usize> {
     let gap = text.lines().zip(1_usize..).find(|(line, number)| *line != number.to_string());
     ensure!(gap.is_none(), "the rows have a gap: {gap:?}");
     Ok(text.lines().count())
