@@ -1,5 +1,5 @@
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { openShell, PID_SEQUENCE } from '../api/shell';
+import { openShell } from '../api/shell';
 import type { Thing } from '../model/object';
 import { containers } from '../model/pod';
 import { ContainerChoice } from './choice';
@@ -36,11 +36,7 @@ export function Shell({ pod }: { pod: Thing }) {
               session.resize(terminal.cols, terminal.rows);
             },
             output: (bytes) => terminal.write(bytes),
-            ended: (why) => left || setEnded(why),
-          });
-          terminal.parser.registerOscHandler(PID_SEQUENCE, (pid) => {
-            session.reportPid(pid);
-            return true;
+            ended: setEnded,
           });
           return session;
         });
