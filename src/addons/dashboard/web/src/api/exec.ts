@@ -76,5 +76,6 @@ async function refusal(path: string): Promise<string> {
     }
     if (!(error instanceof Refused && error.message.includes('websocket'))) return words(error);
   }
-  return 'Failed to open a WebSocket connection to the master.';
+  // The master responds, and would accept a socket. Only for a socket does it connect to the node.
+  return 'Failed to open the terminal, although the master responds. The pod’s node may be unreachable, or a proxy may block WebSockets.';
 }
