@@ -23,7 +23,8 @@ const CHROMIUM_ARGS: &[&str] = &[
     "--disable-component-update",
     "--disable-sync",
     "--no-first-run",
-    "--window-size=1440,900",
+    // With the toolbars, this leaves the page about 1280 by 800 pixels, as on a small laptop.
+    "--window-size=1280,940",
 ];
 /// The last byte of the browser's address: between the hosts' addresses and the load balancer pool.
 const ADDRESS_SUFFIX: u8 = 198;
@@ -86,7 +87,7 @@ impl Browser {
     }
 
     /// Builds a command that runs in the browser's network namespace.
-    fn command(&self, program: &str) -> Command {
+    pub(super) fn command(&self, program: &str) -> Command {
         let mut command = Command::new("nsenter");
         command.args(["--net", "--target", &self.driver.id().to_string(), program]);
         command
@@ -111,6 +112,10 @@ impl Browser {
         self.post("url", &json!({ "url": url })).map(drop)
     }
 
+    pub(super) fn reload(&self) -> Result<()> {
+        self.post("refresh", &json!({})).map(drop)
+    }
+
     /// Runs a script and returns its result.
     pub(super) fn run(&self, script: &str) -> Result<Value> {
         self.post("execute/sync", &json!({ "script": script, "args": [] }))
@@ -132,7 +137,13 @@ impl Browser {
         self.wait_until(selector, &format!("still shows {text:?}"), |actual| !actual.contains(text)).map(drop)
     }
 
-    fn wait_until(&self, selector: &str, failure: &str, is_reached: impl Fn(&str) -> bool) -> Result<Duration> {
+    /// Waits until the element's text satisfies `is_reached`. `failure` describes the element if it never does.
+    pub(super) fn wait_until(
+        &self,
+        selector: &str,
+        failure: &str,
+        is_reached: impl Fn(&str) -> bool,
+    ) -> Result<Duration> {
         let start = Instant::now();
         loop {
             let actual = self.text(selector)?;

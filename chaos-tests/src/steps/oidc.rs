@@ -47,8 +47,13 @@ fn token(url: &str) -> Result<String> {
     let expiry = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs() + 3600;
     let claims = json!({ "iss": url, "aud": "lab", "sub": "jane", "groups": ["staff"], "exp": expiry });
 
+    sign_token(key, &claims)
+}
+
+/// Makes a JWT with a P-256 key.
+pub(super) fn sign_token(key: &KeyPair, claims: &Value) -> Result<String> {
     let header = json!({ "typ": "JWT", "alg": "ES256" });
-    let message = [header, claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
+    let message = [&header, claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
     let signature = fixed_signature(&key.sign(message.as_bytes())?).context("malformed signature")?;
 
     Ok(format!("{message}.{}", URL_SAFE_NO_PAD.encode(signature)))

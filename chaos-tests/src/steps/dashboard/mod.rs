@@ -1,5 +1,9 @@
 //! Dashboard test in a real browser.
 
+mod actions;
+mod editor;
+mod terminal;
+
 use crate::cluster::Cluster;
 use crate::measurements::Measurements;
 use crate::steps::browser::Browser;
@@ -8,7 +12,7 @@ use anyhow::{Result, ensure};
 use std::time::{Duration, Instant};
 
 const ACCOUNT_NAMESPACE_FLAG: &str = "-n kube-system";
-const SEARCH_TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const INCOMPLETE_RESULT_TEXTS: [&str; 3] = ["Lines may be missing", "are incomplete", "Failed to load the histogram"];
 
 /// Patches `fetch` so that the page sees 5,000 copies of the first pod in the namespace `default`. This tests the
@@ -24,15 +28,12 @@ const FAKE_PODS_SCRIPT: &str = "
         return new Response(JSON.stringify(table));
     }";
 
-/// Signs in, finds a failing pod, reads and searches logs, uses the terminal and edits an object. Then kills the leader and checks
-/// that the page keeps working.
+/// Signs in, finds a failing pod, uses the terminal, reads and searches logs, and creates, edits and deletes objects. Then kills
+/// the leader and checks that the page keeps working.
 pub fn user_session(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     c.k(&format!("{ACCOUNT_NAMESPACE_FLAG} create serviceaccount visitor"))?;
     c.k("create clusterrolebinding visitor --clusterrole=cluster-admin --serviceaccount=kube-system:visitor")?;
-    c.apply(&pod("shown", "echo the first line; sleep 100000"))?;
     c.apply(&pod("broken", "exit 3"))?;
-    c.k("create configmap edited --from-literal=colour=red")?;
-    c.k("wait --for=condition=Ready pod/shown --timeout=60s")?;
     let server = c.k("config view --minify -ojsonpath={.clusters[0].cluster.server}")?;
     let browser = Browser::start(c)?;
 
@@ -52,10 +53,14 @@ pub fn user_session(c: &Cluster, measurements: &mut Measurements) -> Result<()> 
 
     ensure!(!browser.text("nav")?.contains("Federation"), "the menu offers a federation that does not exist");
 
-    check_logs_and_terminal(&browser)?;
+    terminal::check(c, &browser)?;
+    browser.click(".tabs a:first-child")?;
+    browser.wait_for_text("main", BUSYBOX)?;
+
     check_log_search(c, &browser)?;
     check_large_list(&browser, measurements)?;
-    check_editor(c, &browser)?;
+    editor::check(c, &browser)?;
+    actions::check(c, &browser)?;
 
     browser.click("nav a[href='#/pods']")?;
     browser.wait_for_text(".table", "shown")?;
@@ -76,21 +81,8 @@ pub fn user_session(c: &Cluster, measurements: &mut Measurements) -> Result<()> 
     ensure!(errors.is_empty(), "browser console errors: {errors:?}");
     drop(browser);
     c.k("delete pod shown broken later --timeout=60s")?;
-    c.k("delete configmap edited")?;
     c.k("delete clusterrolebinding visitor")?;
     c.k(&format!("{ACCOUNT_NAMESPACE_FLAG} delete serviceaccount visitor")).map(drop)
-}
-
-fn check_logs_and_terminal(browser: &Browser) -> Result<()> {
-    browser.run("location.hash = '#/pods/default/shown'")?;
-    browser.wait_for_text("main", BUSYBOX)?;
-    browser.click(".tabs a[href$='/logs']")?;
-    browser.wait_for_text(".logs pre", "the first line")?;
-    browser.click(".tabs a[href$='/terminal']")?;
-    browser.wait_for_text(".xterm-rows", "#")?;
-    // U+E007 is the Enter key. The terminal receives all keys as soon as it opens.
-    browser.press("echo $((6 * 7)) is printed\u{e007}")?;
-    browser.wait_for_text(".xterm-rows", "42 is printed").map(drop)
 }
 
 /// Follows a pod that starts later, then searches its lines after it was deleted.
@@ -141,7 +133,7 @@ fn search(browser: &Browser, filters: &str, expected: &[(&str, &str)]) -> Result
         }
 
         let page = browser.text(".log-search")?;
-        ensure!(start.elapsed() < SEARCH_TIMEOUT, "the search for {filters} does not show {expected:?}: {page}");
+        ensure!(start.elapsed() < TIMEOUT, "the search for {filters} does not show {expected:?}: {page}");
         if !page.contains("Searching") && INCOMPLETE_RESULT_TEXTS.iter().any(|text| page.contains(*text)) {
             seconds += 1;
             open(seconds)?;
@@ -170,32 +162,4 @@ fn check_large_list(browser: &Browser, measurements: &mut Measurements) -> Resul
 
     browser.run("location.hash = '#/?in=default'")?;
     browser.wait_for_text(".boxes", "showing the first").map(drop)
-}
-
-fn check_editor(c: &Cluster, browser: &Browser) -> Result<()> {
-    browser.run("location.hash = '#/configmaps/default/edited/yaml'")?;
-    browser.wait_for_text(".editor pre", "colour: red")?;
-
-    let replace = |from: &str, to: &str| {
-        browser.run(&format!(
-            "const field = document.querySelector('textarea'), at = field.value.indexOf({from:?});
-             field.focus();
-             field.setSelectionRange(at, at + {});
-             document.execCommand('insertText', false, {to:?});",
-            from.len()
-        ))
-    };
-
-    replace("data:", "dat:")?;
-    browser.wait_for_text(".verdict", "unknown field \"dat\"")?;
-
-    replace("dat:", "data:")?;
-    replace("red", "green")?;
-    browser.wait_for_text(".verdict", "+   colour: green")?;
-    ensure!(c.field("configmap edited", ".data.colour")? == "red", "the dry run changed the object");
-
-    browser.click(".draft button.main")?;
-    browser.wait_for_text(".verdict", "Ctrl+Space")?;
-    ensure!(c.field("configmap edited", ".data.colour")? == "green", "the edit was not saved");
-    Ok(())
 }
