@@ -103,3 +103,38 @@ pub fn recoveries(record: &RunRecord) -> Vec<Recovery> {
 
     sort_series(series)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::record::{FaultImpact, Request, RequestError};
+
+    /// For a node that is lost from 10 s to 30 s, and a probe that fails in these seconds.
+    fn time_to_last_failure(failing: std::ops::Range<u64>) -> Option<Duration> {
+        let request = |second: u64| Request {
+            stream: Stream::Probe,
+            through: "web".to_owned(),
+            keep_alive_client: None,
+            at: Duration::from_secs(second),
+            duration: Duration::ZERO,
+            error: failing.contains(&second).then(|| RequestError::from_message("refused")),
+        };
+        let loss = FaultSpan {
+            kind: "host-loss".to_owned(),
+            started: Duration::from_secs(10),
+            healed: Some(Duration::from_millis(30_500)),
+            impact: FaultImpact::from_hosts(&["n1"]),
+            ..FaultSpan::default()
+        };
+        let record = RunRecord { requests: (0..60).map(request).collect(), faults: vec![loss], ..RunRecord::default() };
+
+        let recovery = recoveries(&record).into_iter().find(|recovery| recovery.name.contains("last failed request"));
+        recovery.map(|recovery| recovery.percentile(100))
+    }
+
+    #[test]
+    fn a_node_loss_has_no_recovery_time_if_requests_fail_until_it_ends() {
+        assert_eq!(time_to_last_failure(10..17), Some(Duration::from_secs(6)));
+        assert_eq!(time_to_last_failure(10..40), None);
+    }
+}

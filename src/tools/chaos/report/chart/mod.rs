@@ -272,3 +272,26 @@ pub(super) fn svg(model: &ReportModel<'_>) -> String {
         WIDTH + 20.0
     )
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::record::RunRecord;
+    use crate::schedule::Schedule;
+
+    #[test]
+    fn each_lost_write_is_marked_at_its_time() {
+        let record = RunRecord { healed: Some(Duration::from_secs(20)), ..RunRecord::default() };
+        let schedule = Schedule { scenario: String::new(), seed: None, seconds: 20, steps: Vec::new() };
+        let mut model = ReportModel::new(&record, &schedule, &[], String::new());
+        assert!(!svg(&model).contains("lost writes"));
+
+        model.lost_writes = [0, 10].map(Duration::from_secs).into();
+        let chart = svg(&model);
+
+        assert!(chart.contains("lost writes"), "{chart}");
+        for x in [LEFT_MARGIN, f64::midpoint(LEFT_MARGIN, WIDTH)] {
+            assert!(chart.contains(&format!(r#"<rect class="bad" x="{x:.1}""#)), "{chart}");
+        }
+    }
+}
