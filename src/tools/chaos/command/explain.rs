@@ -12,6 +12,8 @@ use std::time::Duration;
 /// Failures this close together are one outage, even if requests between them succeed.
 const MERGE_GAP: Duration = Duration::from_secs(1);
 
+const NO_READINESS_PROBE: &str = "no-readiness-probe";
+
 /// A fault, and the targets that it hit.
 pub struct InjectedFault {
     pub kind: FaultKind,
@@ -146,6 +148,11 @@ impl Evidence {
             }
         }
 
+        let phases = self.phases(&faults, first.at, end);
+        if !fails_while_ready(&phases) {
+            causes.retain(|cause| cause.id != NO_READINESS_PROBE);
+        }
+
         if faults.iter().any(|fault| fault.kind == FaultKind::QuorumLoss || fault.span.hit_leader) {
             causes.push(Cause {
                 id: "api-unavailable",
@@ -160,7 +167,7 @@ impl Evidence {
             seconds: end.saturating_sub(first.at).as_secs_f64(),
             error: first.error.clone().unwrap_or_default().message,
             faults: faults.iter().map(|fault| format!("{}: {}", fault.span.name(), fault.span.description)).collect(),
-            phases: self.phases(&faults, first.at, end),
+            phases,
             causes,
         }
     }
@@ -272,7 +279,7 @@ impl Evidence {
         }
         if elements(&pod.object["spec"]["containers"]).iter().all(|container| container["readinessProbe"].is_null()) {
             let advice = "add a readinessProbe, so that only pods that can respond get requests";
-            add("no-readiness-probe", "has no readiness probe", advice);
+            add(NO_READINESS_PROBE, "has no readiness probe", advice);
         }
         if fault.kind == FaultKind::Drain && self.without_budget.contains(&workload) {
             add("no-disruption-budget", "has no disruption budget", "add a PodDisruptionBudget with maxUnavailable: 1");
@@ -289,6 +296,14 @@ impl Evidence {
         }
         causes
     }
+}
+
+/// Whether requests failed while the pods counted as ready, which is all that a readiness probe can prevent. That is the last
+/// phase. A moment of it is normal at the end of a longer outage, because endpoints follow readiness with a delay.
+fn fails_while_ready(phases: &[Phase]) -> bool {
+    let total: f64 = phases.iter().map(|phase| phase.seconds).sum();
+
+    phases.last().is_some_and(|last| last.seconds >= MERGE_GAP.as_secs_f64().min(total / 2.0))
 }
 
 #[cfg(test)]
@@ -332,6 +347,7 @@ mod tests {
             at: Duration::from_secs(second),
             uid: uid.to_owned(),
             workload: pod.workload(),
+            node: pod.node().to_owned(),
             started: is_up,
             ready: is_up,
             ..PodSample::default()
@@ -364,6 +380,15 @@ mod tests {
         assert_eq!(outage(&evidence, 1..7).causes, []);
         assert_eq!(outage(&evidence, 1..21).causes[0].id, "one-replica");
         assert_eq!(outage(&evidence, 1..60).causes[0].id, "one-replica");
+    }
+
+    #[test]
+    fn a_missing_readiness_probe_is_blamed_only_for_failures_while_ready() {
+        let evidence = evidence_of(FaultKind::NodeLoss, test_pod("cache", "a", "n1"));
+        let is_blamed = |failing| outage(&evidence, failing).causes.iter().any(|cause| cause.id == NO_READINESS_PROBE);
+
+        assert!(!is_blamed(1..20));
+        assert!(is_blamed(1..25) && is_blamed(22..23));
     }
 
     #[test]
