@@ -178,6 +178,24 @@ impl Browser {
         self.post(&format!("element/{element}/value"), &json!({ "text": text })).map(drop)
     }
 
+    /// Replaces a field's text at once. Typing a token's hundreds of keys takes many seconds on a busy machine.
+    pub(super) fn paste(&self, selector: &str, text: &str) -> Result<()> {
+        self.paste_over(selector, "field.select()", text)
+    }
+
+    /// Replaces the part of a field that the script `select` selects in `field`.
+    pub(super) fn paste_over(&self, selector: &str, select: &str, text: &str) -> Result<()> {
+        self.element(selector)?;
+
+        let script = format!(
+            "const field = document.querySelector({selector:?});
+             field.focus();
+             {select};
+             document.execCommand('insertText', false, {text:?});"
+        );
+        self.run(&script).map(drop)
+    }
+
     /// Sends key presses to the focused element.
     pub(super) fn press(&self, keys: &str) -> Result<()> {
         let keystroke = |key: char| ["keyDown", "keyUp"].map(|kind| json!({ "type": kind, "value": key }));

@@ -53,7 +53,7 @@ fn new_token(c: &Cluster) -> Result<String> {
 }
 
 fn sign_in(c: &Cluster, browser: &Browser) -> Result<()> {
-    browser.type_text("#token", &new_token(c)?)?;
+    browser.paste("#token", &new_token(c)?)?;
     browser.click("button.main")
 }
 

@@ -1,7 +1,6 @@
 //! The dashboard's buttons do what they show: Create, the replica count and Delete.
 
 use super::TIMEOUT;
-use super::editor::set_text;
 use crate::cluster::Cluster;
 use crate::steps::BUSYBOX;
 use crate::steps::browser::Browser;
@@ -79,7 +78,7 @@ fn create(c: &Cluster, browser: &Browser) -> Result<()> {
 /// `last` is the title of the last object in `text`.
 fn submit(browser: &Browser, text: &str, last: &str) -> Result<()> {
     browser.wait_for_text(".create .editor pre", "kind: Deployment")?;
-    set_text(browser, text)?;
+    browser.paste("textarea", text)?;
 
     browser.wait_for_text(".verdict", &format!("Dry run succeeded: {last}"))?;
     browser.click(".draft button.main")

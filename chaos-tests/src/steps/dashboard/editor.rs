@@ -70,20 +70,5 @@ fn resolve_conflict(c: &Cluster, browser: &Browser) -> Result<()> {
 /// Types over the first occurrence of `from`.
 fn replace(browser: &Browser, from: &str, to: &str) -> Result<()> {
     let select = format!("const at = field.value.indexOf({from:?}); field.setSelectionRange(at, at + {})", from.len());
-    type_over(browser, &select, to)
-}
-
-pub(super) fn set_text(browser: &Browser, text: &str) -> Result<()> {
-    type_over(browser, "field.select()", text)
-}
-
-/// `select` is a script that selects a part of `field`.
-fn type_over(browser: &Browser, select: &str, text: &str) -> Result<()> {
-    let script = format!(
-        "const field = document.querySelector('textarea');
-         field.focus();
-         {select};
-         document.execCommand('insertText', false, {text:?});"
-    );
-    browser.run(&script).map(drop)
+    browser.paste_over("textarea", &select, to)
 }

@@ -41,8 +41,7 @@ pub fn user_session(c: &Cluster, measurements: &mut Measurements) -> Result<()> 
     browser.type_text("#token", "invalid")?;
     browser.click("button.main")?;
     browser.wait_for_text("form", "Invalid token")?;
-    browser.run("document.querySelector('#token').select()")?;
-    browser.type_text("#token", c.k(&format!("{ACCOUNT_NAMESPACE_FLAG} create token visitor"))?.trim())?;
+    browser.paste("#token", c.k(&format!("{ACCOUNT_NAMESPACE_FLAG} create token visitor"))?.trim())?;
     let start = Instant::now();
     browser.click("button.main")?;
     browser.wait_for_text(".masters .leads", &c.leader()?)?;
