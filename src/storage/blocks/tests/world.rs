@@ -123,18 +123,26 @@ impl World {
     }
 
     pub fn image_file(&self, at: usize, name: &str) -> io::Result<Arc<dyn File>> {
-        self.tree(at).directory(&format!("{VOLUME}/image"))?.open(name)
+        open_image_file(&self.tree(at), name)
     }
 
     /// Flips a bit of a block, or of its checksum.
     pub fn rot(&self, at: usize, file: &str, block: u64) -> io::Result<()> {
         let record = if file == "data" { BLOCK_SIZE } else { 8 };
         let offset = block * record + self.range(0..record);
-        let file = self.image_file(at, file)?;
 
-        let mut byte = [0];
-        file.read_at(&mut byte, offset)?;
-        file.write_at(&[byte[0] ^ (1 << self.range(0..8))], offset)
+        let tree = self.tree(at);
+        let flipped = open_image_file(&tree, file).and_then(|file| {
+            let mut byte = [0];
+            file.read_at(&mut byte, offset)?;
+            file.write_at(&[byte[0] ^ (1 << self.range(0..8))], offset)
+        });
+
+        // A power loss during these operations has rolled the disk back, so the node's process must not survive it.
+        if tree.access.context.is_dead() {
+            self.crash(at, Crash::Process);
+        }
+        flipped
     }
 
     pub fn make_unreadable(&self, at: usize, block: u64) {
@@ -245,6 +253,10 @@ impl World {
         }
         sim::sleep(Duration::from_micros(self.range(if is_late { 0..400_000 } else { 200..260 }))).await;
     }
+}
+
+fn open_image_file(tree: &SimTree, name: &str) -> io::Result<Arc<dyn File>> {
+    tree.directory(&format!("{VOLUME}/image"))?.open(name)
 }
 
 struct Link {

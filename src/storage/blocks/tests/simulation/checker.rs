@@ -17,8 +17,29 @@ struct Write {
     value: u64,
     /// When it was acknowledged or first read.
     confirmed: Option<Moment>,
+    /// The same, without snapshots. A write that its caller gave up can reach another copy's image before the writer's.
+    confirmed_to_writer: Option<Moment>,
     /// A later attachment has read the block without it, so it must never appear.
     is_void: bool,
+}
+
+impl Write {
+    /// What a block holds before any attachment writes it.
+    fn initial(value: u64) -> Self {
+        Self { epoch: 0, started: 0, value, confirmed: Some(0), confirmed_to_writer: None, is_void: false }
+    }
+
+    fn confirm(&mut self, to: Option<u64>, now: Moment) {
+        self.confirmed.get_or_insert(now);
+        if to == Some(self.epoch) {
+            self.confirmed_to_writer.get_or_insert(now);
+        }
+    }
+
+    fn is_known(&self, to: Option<u64>, before: Moment) -> bool {
+        let confirmed = if to == Some(self.epoch) { self.confirmed_to_writer } else { self.confirmed };
+        confirmed.is_some_and(|confirmed| confirmed < before)
+    }
 }
 
 #[derive(Default)]
@@ -41,8 +62,7 @@ impl Checker {
     }
 
     fn history(&mut self, block: u64) -> &mut Vec<Write> {
-        let initial = Write { epoch: 0, started: 0, value: 0, confirmed: Some(0), is_void: false };
-        self.blocks.entry(block).or_insert_with(|| vec![initial])
+        self.blocks.entry(block).or_insert_with(|| vec![Write::initial(0)])
     }
 
     pub fn begin_write(&mut self, epoch: u64, blocks: Range<u64>, value: impl Fn(Moment) -> u64) -> Moment {
@@ -50,7 +70,7 @@ impl Checker {
         for block in blocks {
             let history = self.history(block);
             let at = history.partition_point(|write| write.epoch <= epoch);
-            history.insert(at, Write { epoch, started, value: value(started), confirmed: None, is_void: false });
+            history.insert(at, Write { epoch, started, confirmed: None, ..Write::initial(value(started)) });
         }
         started
     }
@@ -67,7 +87,7 @@ impl Checker {
                 !write.is_void,
                 "two writers: block {block} was read without {write:?}, which was then acknowledged"
             );
-            write.confirmed.get_or_insert(now);
+            write.confirm(Some(epoch), now);
         }
     }
 
@@ -76,8 +96,7 @@ impl Checker {
         let now = self.tick();
         let history = self.history(block);
         let visible = history.partition_point(|write| epoch.is_none_or(|epoch| write.epoch <= epoch));
-        let is_known = |write: &Write| write.confirmed.is_some_and(|confirmed| confirmed < during.start);
-        let oldest = history[..visible].iter().rposition(is_known).unwrap();
+        let oldest = history[..visible].iter().rposition(|write| write.is_known(epoch, during.start)).unwrap();
 
         let explains = |at: &usize| {
             let write = &history[*at];
@@ -92,7 +111,7 @@ impl Checker {
         };
 
         if let [only] = candidates[..] {
-            history[only].confirmed.get_or_insert(now);
+            history[only].confirm(epoch, now);
         }
         for write in history[newest + 1..].iter_mut().filter(|write| Some(write.epoch) < epoch) {
             write.is_void = true;
@@ -112,8 +131,7 @@ impl Checker {
         }
 
         for (block, value) in values {
-            let write = Write { epoch: 0, started: 0, value: *value, confirmed: Some(0), is_void: false };
-            self.blocks.insert(*block, vec![write]);
+            self.blocks.insert(*block, vec![Write::initial(*value)]);
         }
     }
 
