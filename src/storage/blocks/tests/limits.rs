@@ -2,8 +2,9 @@
 
 use crate::scenarios::{BLOCKS, Scene, scenario};
 use crate::world::{World, blocks_of, claim, millis, node, options};
-use raftsman_blocks::{BLOCK_SIZE, BlockDevice, Counters, Error, ScrubReport};
+use raftsman_blocks::{Attachment, BLOCK_SIZE, BlockDevice, CopyId, Counters, Host, Replica, ScrubReport};
 use raftsman_raft::sim::{self, Crash};
+use std::sync::Arc;
 
 const SIZE: u64 = BLOCKS * BLOCK_SIZE;
 
@@ -55,34 +56,89 @@ fn an_interrupted_rebuild_resumes() {
     });
 }
 
+/// A full volume with one copy, and an empty copy on node 3.
+struct Rebuild {
+    at: usize,
+    founder: Replica,
+    device: Arc<Attachment>,
+    joiner: CopyId,
+}
+
+impl Rebuild {
+    async fn prepare(world: &World, at: usize, volume: &'static str, blocks: u64) -> Self {
+        let size = blocks * BLOCK_SIZE;
+        let fill = |host: Host| async move {
+            let founder = host.create(volume, size).await?;
+            let device = founder.attach(&claim(founder.id(), 1)).await?;
+            for block in 0..blocks {
+                device.write(block * BLOCK_SIZE, blocks_of(1, 1)).await?;
+            }
+            Ok((founder, Arc::new(device)))
+        };
+        let (founder, device) = world.on_host(at, fill).await.unwrap();
+
+        let lineage = founder.id().lineage;
+        let joiner = world.on_host(3, |host| async move { host.join(volume, lineage, size).await }).await.unwrap();
+        Self { at, founder, device, joiner: joiner.id() }
+    }
+
+    async fn run(&self, world: &World) {
+        let founder = self.founder.clone();
+        let joiner = self.joiner;
+        world.on_host(self.at, |_| async move { founder.add_copy(joiner, &node(3), None).await }).await.unwrap();
+    }
+
+    async fn write_forever(&self, world: &World) {
+        loop {
+            let device = self.device.clone();
+            let offset = world.range(0..device.size() / BLOCK_SIZE) * BLOCK_SIZE;
+            world.on_host(self.at, |_| async move { Ok(device.write(offset, blocks_of(2, 1)).await?) }).await.unwrap();
+        }
+    }
+}
+
 #[test]
 fn a_receiver_keeps_to_its_rate_with_several_senders() {
     let test = async {
         let world = World::new(0);
         let mut rebuilds = Vec::new();
         for (at, volume) in ["a", "b", "c"].into_iter().enumerate() {
-            let fill = |host: raftsman_blocks::Host| async move {
-                let replica = host.create(volume, SIZE).await?;
-                let device = replica.attach(&claim(replica.id(), 1)).await?;
-                for block in 0..BLOCKS {
-                    device.write(block * BLOCK_SIZE, blocks_of(1, 1)).await?;
-                }
-                Ok::<_, Error>(replica)
-            };
-            let founder = world.on_host(at, fill).await.unwrap();
-
-            let lineage = founder.id().lineage;
-            let copy = world.on_host(3, |host| async move { host.join(volume, lineage, SIZE).await }).await.unwrap();
-            rebuilds.push(world.on_host(at, |_| async move { founder.add_copy(copy.id(), &node(3), None).await }));
+            rebuilds.push(Rebuild::prepare(&world, at, volume, BLOCKS).await);
         }
 
         let start = sim::elapsed();
-        futures::future::try_join_all(rebuilds).await.unwrap();
+        futures::future::join_all(rebuilds.iter().map(|rebuild| rebuild.run(&world))).await;
         sim::elapsed() - start
     };
 
     let elapsed = sim::run(0, test).unwrap();
     assert!(elapsed > millis(900 * 3 * SIZE / options().background_rate), "{elapsed:?}");
+}
+
+#[test]
+fn a_large_and_busy_volume_leaves_another_half_of_the_rate() {
+    let test = async {
+        let world = World::new(0);
+        let large = Rebuild::prepare(&world, 0, "large", 16 * BLOCKS).await;
+        let small = Rebuild::prepare(&world, 0, "small", BLOCKS).await;
+
+        let time_small = async {
+            sim::sleep(millis(100)).await;
+            let start = sim::elapsed();
+            small.run(&world).await;
+            sim::elapsed() - start
+        };
+        tokio::select! {
+            biased;
+            elapsed = time_small => elapsed,
+            () = large.run(&world) => panic!("the small volume waited for the large one"),
+            () = large.write_forever(&world) => unreachable!(),
+        }
+    };
+
+    let elapsed = sim::run(0, test).unwrap();
+    let alone = millis(1000 * SIZE / options().background_rate);
+    assert!((alone * 3 / 2..alone * 5 / 2).contains(&elapsed), "{elapsed:?}, and {alone:?} alone");
 }
 
 #[test]
