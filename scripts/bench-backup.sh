@@ -6,7 +6,7 @@
 # CLASS is local-path or replicated. Each COUNTxSIZE is a claim with that many files of random bytes; repeat one for more samples.
 # Both sides read the same volume with a cold page cache, write a repository to a directory below TMPDIR (default /var/tmp), and
 # restore into a new volume of the class. restic alone includes `init` in its first backup, and a sync in its restore. It finds
-# that volume mounted, while raftsman also creates it. raftsman's commands poll every half second.
+# that volume mounted, while raftsman also creates it.
 #
 # It measures the optimized build, or the binary that RAFTSMAN names, on a local cluster that it removes afterwards.
 set -euo pipefail

@@ -26,6 +26,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 const CONCURRENT_JOBS: usize = 2;
@@ -43,6 +44,7 @@ impl Leader {
         let mut active = BTreeMap::<(String, String, bool), AbortOnDropHandle<()>>::new();
 
         loop {
+            let next_pass = Instant::now() + BATCH_DELAY;
             let changed = {
                 let view = store.view();
                 // The task of backups reports a catalog that cannot be read.
@@ -61,7 +63,7 @@ impl Leader {
             };
 
             changed.await;
-            tokio::time::sleep(BATCH_DELAY).await;
+            tokio::time::sleep_until(next_pass).await;
         }
     }
 
@@ -110,6 +112,7 @@ impl Leader {
 
         let store = &*self.master.store;
         loop {
+            let next_pass = Instant::now() + BATCH_DELAY;
             let (previous, step, changed) = {
                 let view = store.view();
                 let volume =
@@ -134,7 +137,7 @@ impl Leader {
             }
 
             changed.await;
-            tokio::time::sleep(BATCH_DELAY).await;
+            tokio::time::sleep_until(next_pass).await;
         }
     }
 

@@ -1,13 +1,15 @@
 //! Follows restores of volumes until they end.
 
-use super::volumes::{POLL_INTERVAL, poll, size};
+use super::volumes::{pause_between_polls, poll, size};
 use raftsman_backup::volumes::{Quality, RESTORES_PATH, RestorePhase, VolumeRestore};
 use raftsman_client::connect::Cluster;
 use raftsman_client::output::escape;
 use std::collections::BTreeMap;
+use std::time::Instant;
 
 /// Prints each change of the restores of all volumes, or of the one with this name. Returns their outcomes.
 pub(super) async fn follow(cluster: &Cluster, only: Option<&str>) -> anyhow::Result<Vec<VolumeRestore>> {
+    let start = Instant::now();
     let mut shown = BTreeMap::new();
     loop {
         let mut restores: Vec<VolumeRestore> = poll(cluster, RESTORES_PATH).await?;
@@ -23,7 +25,7 @@ pub(super) async fn follow(cluster: &Cluster, only: Option<&str>) -> anyhow::Res
         if restores.iter().all(|restore| restore.status.phase.is_final()) {
             return Ok(restores);
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        pause_between_polls(start).await;
     }
 }
 

@@ -14,7 +14,8 @@ use std::io::Read;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The work goes on through a change of leader, so waiting for it does too.
 const OUTAGE_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -150,6 +151,11 @@ pub(super) fn path_segment(name: &str) -> anyhow::Result<&str> {
     Ok(name)
 }
 
+/// The pause grows with the time since `start`, so that it adds little to a short job and a long one costs few requests.
+pub(super) async fn pause_between_polls(start: Instant) {
+    tokio::time::sleep((start.elapsed() / 20).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL)).await;
+}
+
 /// Reads a document, and tries again through a short outage.
 pub(super) async fn poll<T: DeserializeOwned>(cluster: &Cluster, path: &str) -> anyhow::Result<T> {
     let start = Instant::now();
@@ -159,7 +165,7 @@ pub(super) async fn poll<T: DeserializeOwned>(cluster: &Cluster, path: &str) -> 
             Err(error) if error.code().is_some_and(|code| code < 429) || start.elapsed() > OUTAGE_TIMEOUT => {
                 return Err(error.into());
             }
-            Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
+            Err(_) => tokio::time::sleep(MAX_POLL_INTERVAL).await,
         }
     }
 }
@@ -170,6 +176,7 @@ async fn wait_for(cluster: &Cluster, run: Value) -> anyhow::Result<Listing> {
     eprintln!("backing up volumes as {}; this goes on if the command is interrupted", escape(&id));
 
     let path = format!("{BACKUPS_PATH}/{}", path_segment(&id)?);
+    let start = Instant::now();
     let mut shown = BTreeSet::new();
     loop {
         let listing: Listing = poll(cluster, &path).await?;
@@ -182,7 +189,7 @@ async fn wait_for(cluster: &Cluster, run: Value) -> anyhow::Result<Listing> {
         for VolumeCopy { volume, quality, .. } in listing.copies.iter().filter(|copy| shown.insert(copy.name())) {
             eprintln!("{}", escape(&format!("{}/{}: {}", volume.namespace, volume.claim, quality.as_str())));
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        pause_between_polls(start).await;
     }
 }
 
