@@ -3,6 +3,7 @@
 
 # Each line has a row whose sync has returned, and the guest's uptime.
 acknowledged_log=/var/lib/writer/acknowledged
+storage_errors='I/O error|EXT4-fs error'
 
 acknowledged_count() { guest "wc -l <$acknowledged_log"; }
 acknowledged_exceeds() { [ "$(acknowledged_count)" -gt "$1" ]; }
@@ -29,5 +30,5 @@ expect_no_lost_row() {
 
   rows=$(in_pod writer-0 "head -n $(tail -n 1 <<<"$acknowledged") /data/rows")
   [ "$rows" = "$(seq "$(tail -n 1 <<<"$acknowledged")")" ] || fail "the volume lacks an acknowledged row"
-  expect_no_match "the kernel's log" "$(guest journalctl --dmesg --no-pager)" 'I/O error|EXT4-fs error'
+  expect_no_match "the kernel's log" "$(guest journalctl --dmesg --no-pager)" "$storage_errors"
 }

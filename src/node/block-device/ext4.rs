@@ -41,3 +41,9 @@ pub(crate) fn format(device: &Path) -> io::Result<()> {
 pub(crate) fn mount(device: &Path, target: &Path, flags: MsFlags) -> nix::Result<()> {
     nix::mount::mount(Some(device), target, Some("ext4"), flags | MsFlags::MS_NODEV, Some(MOUNT_OPTIONS))
 }
+
+/// Applies to the file system, and so to its bind mounts too.
+pub(crate) fn remount_read_only(target: &Path) -> nix::Result<()> {
+    let flags = MsFlags::MS_REMOUNT | MsFlags::MS_RDONLY | MsFlags::MS_NODEV;
+    nix::mount::mount(None::<&str>, target, None::<&str>, flags, Some(MOUNT_OPTIONS))
+}

@@ -117,6 +117,15 @@ impl Volume {
         ext4::mount(&device.path, &target, flags).context("mount ext4 on", &target)
     }
 
+    /// Leaves a clean file system in the store, whose remaining mounts write nothing more, not even when they are unmounted.
+    ///
+    /// Fails while a file is open for writing.
+    pub fn remount_read_only(&self) -> Result<(), Error> {
+        let root = self.mounted_root()?;
+
+        ext4::remount_read_only(&sys::proc_fd_path(&root)).context("remount", &self.mount_point())
+    }
+
     /// Leaves a consistent file system in the store, and blocks its writers until [`Self::thaw`], even if the caller dies.
     ///
     /// If the mount namespace ends before the thaw, the kernel keeps the file system and its loop device.

@@ -91,6 +91,21 @@ fn frozen_image_is_consistent_and_complete() {
 }
 
 #[test]
+fn remounted_volume_is_clean_without_an_unmount() {
+    let (test, _engine) = TestVolume::mounted();
+    let superblock = || run(Command::new("dumpe2fs").arg("-h").arg(test.image()));
+    fs::write(test.file("unsynced"), "data").unwrap();
+    assert!(superblock().contains("needs_recovery"));
+
+    test.volume.remount_read_only().unwrap();
+    test.remove();
+
+    assert!(!superblock().contains("needs_recovery"));
+    assert_consistent(&test.image());
+    assert_eq!(run(Command::new("debugfs").args(["-R", "cat /unsynced"]).arg(test.image())), "data");
+}
+
+#[test]
 fn plain_directory_is_not_taken_for_the_file_system() {
     let test = TestVolume::blank();
     fs::create_dir_all(test.volume.mount_point()).unwrap();

@@ -5,6 +5,7 @@ use super::{Manager, blocking, unique_number};
 use crate::config::NodeConfig;
 use crate::process::{Action, keeper_command};
 use crate::protocol::{AttachmentId, Inventory, Mount, MountState};
+use futures::future::join_all;
 use k8s_openapi::api::core::v1::PersistentVolume;
 use raftsman_api::replicated::{Record, group_name};
 use raftsman_node_block_device::Volume;
@@ -23,6 +24,8 @@ use tokio::time::timeout;
 const ATTACH_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long the removal of a pod waits for the flush. The unmount goes on afterwards, because a cut would lose data.
 const UNMOUNT_WAIT: Duration = Duration::from_secs(20);
+/// At a shutdown. The data has been flushed by then, so giving up costs only a replay of the journal.
+const REMOUNT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Among a pod's volumes, which the runtime deletes only once the pod's processes are gone. No volume's name has a dot.
 const MARKER: &str = ".replicated";
@@ -303,6 +306,9 @@ impl Manager {
     /// For the shutdown of the host, after the flush: its last unmounts come when the network is down, and would wait for a
     /// quorum. The process goes first, or it would end the leases, and so fail pods that are to run again after the boot.
     pub async fn shut_down(&self) {
+        let served = self.mounts.lock().served();
+        join_all(served.iter().map(|(name, mount)| self.remount_read_only(name, *mount))).await;
+
         self.is_shut_down.store(true, Ordering::SeqCst);
         self.is_needed.send_replace(false);
 
@@ -316,6 +322,15 @@ impl Manager {
         });
         if let Err(error) = removed.await {
             tracing::warn!(%error, "failed to remove the mounts of replicated volumes");
+        }
+    }
+
+    /// The pods' bind mounts outlast the device. The last unmount of a writable file system would log I/O errors.
+    async fn remount_read_only(&self, name: &str, mount: Mount) {
+        let remounted = timeout(REMOUNT_TIMEOUT, self.act(name, mount, Action::RemountReadOnly)).await;
+
+        if let Err(error) = remounted.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+            tracing::warn!(volume = name, %error, "failed to remount a replicated volume read-only");
         }
     }
 

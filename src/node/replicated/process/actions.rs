@@ -18,6 +18,7 @@ pub(crate) enum Action {
     Mount { may_format: bool },
     Flush,
     Grow,
+    RemountReadOnly,
     Unmount,
 }
 
@@ -62,8 +63,9 @@ pub fn action_main(arguments: &[String]) -> io::Result<()> {
         Action::Mount { may_format } => mount(&volume, may_format && !is_mounted).map_err(io::Error::other),
         Action::Grow => volume.grow().map_err(io::Error::other),
         // Without the ext4 mount there is nothing to flush, and perhaps nobody to answer.
-        Action::Flush | Action::Unmount if !is_mounted => Ok(()),
+        Action::Flush | Action::RemountReadOnly | Action::Unmount if !is_mounted => Ok(()),
         Action::Flush => raftsman_sys::sync_file_system(&File::open(volume.mount_point())?),
+        Action::RemountReadOnly => volume.remount_read_only().map_err(io::Error::other),
         // Only the first attempt flushes, so a failure is no reason to repeat it.
         Action::Unmount => {
             volume.unmount().or_else(|error| writeln!(io::stderr(), "the unmount was not clean: {error}"))
