@@ -9,8 +9,9 @@ use crate::image::Extent;
 use crate::types::{CopyId, LogId, MemberId, Node, TypeConfig, Vote};
 use bytes::Bytes;
 use openraft::raft::AppendEntriesRequest;
+use raftsman_raft::codec;
 use raftsman_raft::messages::VoteRequest;
-use raftsman_raft::{codec, rt};
+use raftsman_raft::rt::{self, Instant};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::io;
@@ -25,6 +26,36 @@ const VERSION: u8 = 1;
 #[async_trait::async_trait]
 pub trait Transport: Send + Sync + 'static {
     async fn call(&self, to: &Node, lane: Lane, request: Bytes) -> io::Result<Bytes>;
+
+    /// When the lane last showed that it works. Only a transport that never loses a single request may report this,
+    /// because calls then wait for as long as it keeps changing.
+    fn last_progress(&self, _to: &Node, _lane: Lane) -> Option<Instant> {
+        None
+    }
+}
+
+/// Gives up once the lane has made no progress for `timeout`.
+///
+/// A request may wait behind megabytes of writes, also those of other volumes. With a fixed deadline, a slow link or a busy
+/// CPU would make each append fail and be sent again, so that none ever completes.
+pub(crate) async fn call_until_stalled(
+    transport: &dyn Transport,
+    to: &Node,
+    lane: Lane,
+    request: Bytes,
+    timeout: Duration,
+) -> io::Result<Bytes> {
+    let mut call = transport.call(to, lane, request);
+    let mut since = Instant::now();
+
+    loop {
+        let elapsed = match rt::timeout_at(since + timeout, &mut call).await {
+            Ok(result) => return result,
+            Err(elapsed) => elapsed,
+        };
+
+        since = transport.last_progress(to, lane).filter(|at| *at > since).ok_or_else(|| io::Error::other(elapsed))?;
+    }
 }
 
 /// Requests of one lane should not wait behind those of the other.
@@ -194,7 +225,7 @@ impl Message {
         let lane = if matches!(self, Self::Renew(_)) { Lane::Lease } else { Lane::Data };
         let request = codec::encode_bytes(&(VERSION, self))?;
 
-        rt::timeout(timeout, transport.call(to, lane, request)).await.map_err(io::Error::other)?
+        call_until_stalled(transport, to, lane, request, timeout).await
     }
 }
 

@@ -15,6 +15,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::codec::{Decoder, Encoder, Framed, LengthDelimitedCodec};
+use tokio_util::io::InspectWriter;
 use tokio_util::sync::CancellationToken;
 
 const MAX_FRAME_BYTES: usize = 8 << 20;
@@ -25,7 +26,11 @@ const QUEUED_REQUESTS: usize = 16;
 /// Requests of one connection that are handled at a time. Each copy also limits its own, by size.
 const CONCURRENT_REQUESTS: usize = 4096;
 
-/// A connection is replaced if a caller gives up, and nothing at all has arrived for this long since the first such call.
+/// Sending this much counts as progress, as a response does. A dead peer soon takes no more, whereas small requests would fit
+/// into the socket's buffer for minutes.
+const PROGRESS_BYTES: usize = 64 << 10;
+
+/// A connection is replaced if a caller gives up, and it has made no progress for this long since the first such call.
 /// TCP would take minutes to notice that the peer has lost power. One call need not wait that long: a lease's renewal
 /// gives up on a peer as soon as another has responded.
 const SILENCE: Duration = Duration::from_secs(1);
@@ -87,6 +92,10 @@ impl Transport for StreamTransport {
     async fn call(&self, to: &Node, lane: Lane, request: Bytes) -> io::Result<Bytes> {
         self.connection(to, lane).call(request).await
     }
+
+    fn last_progress(&self, to: &Node, lane: Lane) -> Option<Instant> {
+        self.connections.lock().get(&(to.name.clone(), lane))?.calls.state.lock().last_progress
+    }
 }
 
 #[derive(Clone)]
@@ -105,12 +114,29 @@ struct Calls {
 struct CallState {
     waiting: BTreeMap<u64, oneshot::Sender<Bytes>>,
     last_id: u64,
-    responses: u64,
+    last_progress: Option<Instant>,
+    /// Sent since the last progress.
+    sent_bytes: usize,
     connected_at: Option<Instant>,
-    /// When the first call began that was given up since the last response.
+    /// When the first call began that was given up since the last progress.
     silent_since: Option<Instant>,
     /// Why the connection has ended.
     failure: Option<String>,
+}
+
+impl CallState {
+    fn record_progress(&mut self) {
+        self.last_progress = Some(Instant::now());
+        self.sent_bytes = 0;
+        self.silent_since = None;
+    }
+
+    fn record_sent(&mut self, bytes: usize) {
+        self.sent_bytes += bytes;
+        if self.sent_bytes >= PROGRESS_BYTES {
+            self.record_progress();
+        }
+    }
 }
 
 /// Removes a call when its caller returns or gives up.
@@ -118,7 +144,6 @@ struct CallGuard<'a> {
     calls: &'a Calls,
     id: u64,
     started: Instant,
-    responses_before: u64,
 }
 
 impl Drop for CallGuard<'_> {
@@ -126,7 +151,7 @@ impl Drop for CallGuard<'_> {
         let mut state = self.calls.state.lock();
         state.waiting.remove(&self.id);
 
-        let Some(connected_at) = state.connected_at.filter(|_| state.responses == self.responses_before) else {
+        let Some(connected_at) = state.connected_at.filter(|_| state.last_progress < Some(self.started)) else {
             return;
         };
         if state.silent_since.get_or_insert(self.started.max(connected_at)).elapsed() >= SILENCE {
@@ -146,12 +171,12 @@ impl Calls {
         let stream = rt::timeout(CONNECT_TIMEOUT, connector.connect(node)).await.map_err(io::Error::other)??;
         self.state.lock().connected_at = Some(Instant::now());
 
+        let stream = InspectWriter::new(stream, |sent: &[u8]| self.state.lock().record_sent(sent.len()));
         let (sink, responses) = Framed::new(stream, Frames::new()).split();
         let send = futures::stream::poll_fn(|cx| queue.poll_recv(cx)).map(Ok).forward(sink);
         let receive = responses.try_for_each(|(id, response)| {
             let mut state = self.state.lock();
-            state.responses += 1;
-            state.silent_since = None;
+            state.record_progress();
             if let Some(caller) = state.waiting.remove(&id) {
                 let _ = caller.send(response);
             }
@@ -192,7 +217,7 @@ impl Connection {
             state.last_id += 1;
             let id = state.last_id;
             state.waiting.insert(id, responder);
-            CallGuard { calls: &self.calls, id, started: Instant::now(), responses_before: state.responses }
+            CallGuard { calls: &self.calls, id, started: Instant::now() }
         };
 
         let exchange = async {
@@ -238,5 +263,65 @@ impl Encoder<(u64, Bytes)> for Frames {
         buffer.put_u64(id);
         buffer.put_slice(&message);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::call_until_stalled;
+    use futures::SinkExt as _;
+    use tokio::io::AsyncReadExt as _;
+
+    const REQUEST_BYTES: usize = 4 << 20;
+    const STEP_BYTES: usize = 32 << 10;
+    const TIMEOUT: Duration = Duration::from_secs(3);
+
+    /// Takes 13 s to read a request, and then answers the first call.
+    struct SlowPeer {
+        is_answering: bool,
+    }
+
+    #[async_trait::async_trait]
+    impl Connector for SlowPeer {
+        async fn connect(&self, _node: &Node) -> io::Result<Box<dyn ByteStream>> {
+            let (client, mut server) = tokio::io::duplex(STEP_BYTES);
+            let is_answering = self.is_answering;
+
+            rt::spawn(async move {
+                for _ in 0..REQUEST_BYTES / STEP_BYTES {
+                    rt::sleep(Duration::from_millis(100)).await;
+                    server.read_exact(&mut vec![0; STEP_BYTES]).await?;
+                }
+                if is_answering {
+                    Framed::new(&mut server, Frames::new()).send((1, Bytes::new())).await?;
+                }
+                tokio::io::copy(&mut server, &mut tokio::io::sink()).await
+            });
+            Ok(Box::new(client))
+        }
+    }
+
+    /// Makes a large call, while small ones are given up all the time, as probes and heartbeats are.
+    async fn call_among_impatient_callers(peer: SlowPeer) -> io::Result<Bytes> {
+        let transport = StreamTransport::new(peer);
+        let node = Node::default();
+
+        let probe = async {
+            loop {
+                let _ = rt::timeout(Duration::from_millis(50), transport.call(&node, Lane::Data, Bytes::new())).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            result = call_until_stalled(&transport, &node, Lane::Data, vec![0; REQUEST_BYTES].into(), TIMEOUT) => result,
+            never = probe => never,
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_call_waits_for_as_long_as_the_peer_takes_data() {
+        call_among_impatient_callers(SlowPeer { is_answering: true }).await.unwrap();
+        call_among_impatient_callers(SlowPeer { is_answering: false }).await.unwrap_err();
     }
 }
