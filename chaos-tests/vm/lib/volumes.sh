@@ -7,7 +7,14 @@ storage_errors='I/O error|EXT4-fs error'
 
 acknowledged_count() { guest "wc -l <$acknowledged_log"; }
 acknowledged_exceeds() { [ "$(acknowledged_count)" -gt "$1" ]; }
-wait_for_rows() { wait_for "more rows" acknowledged_exceeds $(($(acknowledged_count) + 5)); }
+
+wait_for_rows() {
+  # Each poll takes CPU time from the writer.
+  # shellcheck disable=SC2034 # wait_for reads it.
+  local poll_interval=5
+
+  wait_for "more rows" acknowledged_exceeds $(($(acknowledged_count) + 5))
+}
 
 volume_is_healthy() { "$raftsman" volume list | grep -E '\brows\b.*\bHealthy\b'; }
 volume_process() { guest "pgrep -f '^raftsman volume-process'"; }

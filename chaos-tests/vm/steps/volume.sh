@@ -9,7 +9,7 @@ size_in_pod() { in_pod writer-0 'df -Pm /data' | awk 'END { print $2 }'; }
 if ! is_running m2; then
   for name in "${!peers[@]}"; do start_peer "$name"; done
   install_package current.deb >/dev/null
-  cp "$suite/manifests/three-masters.yaml" cluster.yaml
+  cp "$suite/manifests/three-nodes.yaml" cluster.yaml
   deploy
   "$raftsman" image load "$images/busybox.tar"
 fi
