@@ -11,10 +11,12 @@ first_line=$(acknowledged_count)
 kills=$(oom_kills)
 
 # The ballast cannot be reclaimed, so the process that takes the rest runs out of memory again soon after each kill.
+# It takes it in one system call. A program that allocates in steps spends its time reading its own code back, and is never killed.
 # shellcheck disable=SC2016 # The guest's shell expands it.
 guest 'mkdir -p /run/ballast; mount -t tmpfs -o size=100% ballast /run/ballast
   fallocate -l $(($(awk "/^MemAvailable:/ { print \$2 }" /proc/meminfo) - 300000))KiB /run/ballast/file
-  systemd-run --quiet --unit hog -p Restart=always -p StartLimitIntervalSec=0 -p OOMScoreAdjust=1000 tail /dev/zero'
+  systemd-run --quiet --unit hog -p Restart=always -p StartLimitIntervalSec=0 -p OOMScoreAdjust=1000 \
+    dd if=/dev/zero of=/dev/null bs=1G'
 sleep 600
 wait_for "SSH without free memory" guest true
 wait_for_rows
