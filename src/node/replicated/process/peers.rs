@@ -19,6 +19,8 @@ use tokio::time::timeout;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The transport judges a peer by the bytes that the socket takes, so the kernel must not buffer megabytes of them.
+const MAX_UNSENT_BYTES: u32 = 128 << 10;
 
 /// Who may reach which volume.
 #[derive(Default)]
@@ -131,6 +133,7 @@ fn tune(stream: &TcpStream) -> io::Result<()> {
     raftsman_sys::cap_tcp_rto(stream.as_fd());
     // Otherwise the connection of a peer that has lost power would stay for ever.
     nix::sys::socket::setsockopt(stream, nix::sys::socket::sockopt::KeepAlive, &true)?;
+    socket2::SockRef::from(stream).set_tcp_notsent_lowat(MAX_UNSENT_BYTES)?;
 
     stream.set_nodelay(true)
 }
