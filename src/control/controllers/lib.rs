@@ -52,6 +52,7 @@ mod settings;
 mod simulation;
 mod stateful_set;
 mod taint_eviction;
+mod term_index;
 mod token_secrets;
 mod volumes;
 

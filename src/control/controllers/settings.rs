@@ -101,7 +101,7 @@ pub fn all(settings: Settings) -> Vec<Arc<dyn Controller>> {
         Arc::new(BootstrapObjects { objects: settings.bootstrap_objects }),
         Arc::new(FlowControl::default()),
         Arc::new(NamespaceController),
-        Arc::new(CrdController),
+        Arc::new(CrdController::default()),
         Arc::new(PolicyTypeChecker),
         Arc::new(ServiceAccountController),
         Arc::new(ClusterRoleAggregation),

@@ -2,6 +2,7 @@
 
 use super::FOREGROUND;
 use crate::aggregation::{self, API_SERVICES};
+use crate::crd::outline;
 use raftsman_apimachinery::meta::{self, OwnerRef};
 use raftsman_apimachinery::value::At;
 use raftsman_reconciler::ownership::can_own;
@@ -72,8 +73,7 @@ fn namespaced(view: &View, owner: &OwnerRef<'_>) -> Option<bool> {
         return Some(info.namespaced);
     }
     let crd = view.by_index(KIND_INDEX, &format!("{group}/{}", owner.kind)).next()?;
-    let crd: Value = serde_json::from_slice(&crd.json()).ok()?;
-    Some(crd.text("spec.scope") == "Namespaced")
+    Some(outline(crd).at("spec.scope").as_str()? == "Namespaced")
 }
 
 pub(super) fn is_namespaced(view: &View, owner: &OwnerRef<'_>) -> bool {

@@ -274,7 +274,7 @@ fn a_crd_stays_until_the_dependents_of_its_objects_are_collected() {
         cluster.put(owned_by_widget("dependent", "example.com/v1"));
 
         cluster.delete(cluster.json(&crd), None, None);
-        cluster.settle(&[&CrdController]);
+        cluster.settle(&[&CrdController::default()]);
         if collector_works {
             cluster.settle(&[&GarbageCollector]);
             assert_eq!(names(&cluster), [""; 0]);
@@ -282,7 +282,7 @@ fn a_crd_stays_until_the_dependents_of_its_objects_are_collected() {
             cluster.advance(300);
         }
 
-        cluster.settle(&[&CrdController]);
+        cluster.settle(&[&CrdController::default()]);
         assert!(cluster.view().get(&crd).is_none());
     }
 }

@@ -4,6 +4,13 @@
 //! `staging/src/k8s.io/apiextensions-apiserver/pkg/controller/establish/establishing_controller.go` and
 //! `staging/src/k8s.io/apiextensions-apiserver/pkg/controller/finalizer/crd_finalizer.go`.
 
+mod outline;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use outline::outline;
+
+use crate::term_index::TermIndex;
 use raftsman_apimachinery::value::{At, set};
 use raftsman_apimachinery::{meta, time};
 use raftsman_reconciler::ownership::dependents;
@@ -23,7 +30,55 @@ const COLLECTION_RECHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 static RESOURCE: LazyLock<Resource> = LazyLock::new(|| Resource::from(CRDS));
 
-pub struct CrdController;
+/// Starts the name of a work key that stands for the CRDs of a group that wait for a name. No CRD's name starts so.
+const GROUP_KEY_PREFIX: char = '.';
+
+pub struct CrdController {
+    /// CRDs by [`Term`].
+    index: TermIndex,
+}
+
+impl Default for CrdController {
+    fn default() -> Self {
+        Self { index: TermIndex::new(&RESOURCE, terms) }
+    }
+}
+
+/// What a CRD is looked up by within its group.
+enum Term<'a> {
+    /// An accepted plural, singular or short name.
+    Resource(&'a str),
+    /// An accepted kind or list kind.
+    Kind(&'a str),
+    /// Not all of its names were accepted.
+    Waiting,
+}
+
+impl Term<'_> {
+    fn in_group(&self, group: &str) -> String {
+        match self {
+            Self::Resource(name) => format!("{group}/resource/{name}"),
+            Self::Kind(name) => format!("{group}/kind/{name}"),
+            Self::Waiting => format!("{group}/waiting"),
+        }
+    }
+}
+
+fn terms(object: &Object) -> Vec<String> {
+    let crd = outline(object);
+    let names = crd.at("status.acceptedNames");
+
+    let short = names.list("shortNames").iter().filter_map(Value::as_str);
+    let resources = [names.text("plural"), names.text("singular")].into_iter().chain(short);
+    let resources = resources.filter(|name| !name.is_empty()).map(Term::Resource);
+    let kinds =
+        [names.text("kind"), names.text("listKind")].into_iter().filter(|name| !name.is_empty()).map(Term::Kind);
+    let waiting = meta::condition(crd, "NamesAccepted")
+        .filter(|accepted| accepted.text("status") == "False")
+        .map(|_| Term::Waiting);
+
+    resources.chain(kinds).chain(waiting).map(|term| term.in_group(crd.text("spec.group"))).collect()
+}
 
 impl Controller for CrdController {
     fn name(&self) -> &'static str {
@@ -33,12 +88,9 @@ impl Controller for CrdController {
     fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let key = change.key();
         if key.resource == *RESOURCE {
-            let mut keys = vec![key.clone()];
-            if change.deleted {
-                // Names may have become free.
-                keys.extend(view.list(&RESOURCE, None).map(|object| object.key.clone()));
-            }
-            return keys;
+            // Names may have become free. A CRD's name is `PLURAL.GROUP`.
+            let group = key.name().split_once('.').map(|(_, group)| format!("{GROUP_KEY_PREFIX}{group}"));
+            return [key.clone()].into_iter().chain(group.map(|name| Key::new(&RESOURCE, "", &name))).collect();
         }
 
         if !change.deleted || !key.resource.group().contains('.') {
@@ -55,9 +107,12 @@ impl Controller for CrdController {
     }
 
     fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
+        if let Some(group) = key.name().strip_prefix(GROUP_KEY_PREFIX) {
+            return retry_waiting(view, &self.index, group, now);
+        }
+
         let Some(object) = view.get(key) else { return Plan::none() };
-        let crd: Value = serde_json::from_slice(&object.json()).unwrap_or_default();
-        if object.meta.deleting { clean_up(view, object, &crd, now) } else { accept_names(view, object, &crd, now) }
+        if object.meta.deleting { clean_up(view, object, now) } else { accept_names(view, &self.index, object, now) }
     }
 }
 
@@ -85,41 +140,30 @@ fn condition(kind: &str, status: ConditionStatus, reason: &str, message: &str) -
     json!({ "type": kind, "status": status.as_str(), "reason": reason, "message": message })
 }
 
-/// Whether a CRD's `names` include this name of a resource.
-fn claims_resource_name(names: &Value, name: &str) -> bool {
-    let short = names.list("shortNames").iter().filter_map(Value::as_str);
-    let mut claimed = [names.text("plural"), names.text("singular")].into_iter().chain(short);
+/// Plans the first waiting CRD that can advance, because two may wait for the same name. Its write queues the group again.
+fn retry_waiting(view: &View, index: &TermIndex, group: &str, now: &Now) -> Plan {
+    let waiting = index.find(view, &Term::Waiting.in_group(group)).into_iter().filter(|object| !object.meta.deleting);
+    let mut plans = waiting.map(|object| accept_names(view, index, object, now));
 
-    !name.is_empty() && claimed.any(|claimed| claimed == name)
-}
-
-/// Whether a CRD's `names` include this name of a kind.
-fn claims_kind_name(names: &Value, name: &str) -> bool {
-    !name.is_empty() && [names.text("kind"), names.text("listKind")].contains(&name)
+    plans.find(|plan| !plan.is_empty()).unwrap_or_default()
 }
 
 /// Accepts the names that no other resource of the group uses.
-fn accept_names(view: &View, object: &Object, crd: &Value, now: &Now) -> Plan {
+fn accept_names(view: &View, index: &TermIndex, object: &Object, now: &Now) -> Plan {
+    let crd = outline(object);
     let group = crd.text("spec.group");
-    let others: Vec<Value> = view
-        .list(&RESOURCE, None)
-        .filter(|other| other.key != object.key && other.key.name().ends_with(group))
-        .filter_map(|other| serde_json::from_slice::<Value>(&other.json()).ok())
-        .filter(|other| other.text("spec.group") == group)
-        .map(|other| other.at("status.acceptedNames").clone())
-        .collect();
+    let is_claimed =
+        |term: Term<'_>| index.find(view, &term.in_group(group)).iter().any(|other| other.key != object.key);
 
     let built_in = registry::all().iter().map(|kind| kind.info()).filter(|info| info.group == group);
     let built_in: Vec<(&str, &str)> = built_in.map(|info| (info.plural, info.kind)).collect();
 
     let is_resource = |name: &str| {
-        others.iter().any(|names| claims_resource_name(names, name))
+        is_claimed(Term::Resource(name))
             || built_in.iter().any(|(plural, _)| *plural == name)
             || is_reserved(group, name)
     };
-    let is_kind = |name: &str| {
-        others.iter().any(|names| claims_kind_name(names, name)) || built_in.iter().any(|(_, kind)| *kind == name)
-    };
+    let is_kind = |name: &str| is_claimed(Term::Kind(name)) || built_in.iter().any(|(_, kind)| *kind == name);
 
     let wanted = crd.at("spec.names");
     let mut accepted = Value::Object(crd.map("status.acceptedNames").cloned().unwrap_or_default());
@@ -177,15 +221,15 @@ fn has_uncollected_dependents(view: &View, resource: &Resource) -> bool {
 /// Whether clients can reach objects of `resource`: it is built in, or its CRD serves a version.
 pub(crate) fn is_served(view: &View, resource: &Resource) -> bool {
     registry::Kinds::built_in().stored(resource.group(), resource.plural()).is_some()
-        || view.get(&crd_key(resource)).is_some_and(|crd| {
-            let crd: Value = serde_json::from_slice(&crd.json()).unwrap_or_default();
-            crd.list("spec.versions").iter().any(|version| version.flag("served"))
-        })
+        || view
+            .get(&crd_key(resource))
+            .is_some_and(|crd| outline(crd).list("spec.versions").iter().any(|version| version.flag("served")))
 }
 
 /// Deletes the objects of a terminating CRD, and removes its finalizer when none is left.
-fn clean_up(view: &View, object: &Object, crd: &Value, now: &Now) -> Plan {
+fn clean_up(view: &View, object: &Object, now: &Now) -> Plan {
     const CLEANUP: &str = "customresourcecleanup.apiextensions.k8s.io";
+    let crd = outline(object);
     let finalizers = meta::finalizers(crd);
     if !finalizers.contains(&CLEANUP) {
         return Plan::none();
@@ -217,64 +261,4 @@ fn clean_up(view: &View, object: &Object, crd: &Value, now: &Now) -> Plan {
     let rest = if rest.is_empty() { Value::Null } else { json!(rest) };
     plan.push(Action::patch(object, json!({ "metadata": { "finalizers": rest } })));
     plan
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use raftsman_reconciler::testing::Cluster;
-
-    fn crd(plural: &str, kind: &str) -> Value {
-        json!({
-            "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
-            "metadata": { "name": format!("{plural}.example.com") },
-            "spec": {
-                "group": "example.com", "scope": "Namespaced",
-                "names": { "plural": plural, "singular": kind.to_lowercase(), "kind": kind, "listKind": format!("{kind}List") },
-                "versions": [{ "name": "v1", "served": true, "storage": true }],
-            },
-        })
-    }
-
-    #[test]
-    fn crd_neither_gets_nor_empties_an_internal_table() {
-        let mut cluster = Cluster::default();
-        let mut reserved = crd("revocations", "Revocation");
-        reserved["metadata"]["name"] = "revocations.raftsman.io".into();
-        reserved["spec"]["group"] = "raftsman.io".into();
-        let key = cluster.put(reserved).key.clone();
-        cluster.settle(&[&CrdController]);
-        assert!(!meta::condition_is_true(&cluster.json(&key), "Established"));
-
-        // An earlier release has established it.
-        let record = json!({ "apiVersion": "raftsman.io/v1", "kind": "Revocation", "metadata": { "name": "node.n1" } });
-        let record = cluster.put(record).key.clone();
-        assert_eq!(record.resource.as_str(), "raftsman.io/revocations");
-        cluster.edit(&key, |crd| {
-            crd["status"]["conditions"] = json!([{ "type": "Established", "status": "True" }]);
-            crd["metadata"]["finalizers"] = json!(["customresourcecleanup.apiextensions.k8s.io"]);
-            crd["metadata"]["deletionTimestamp"] = "2020-01-01T00:00:00Z".into();
-        });
-        cluster.settle(&[&CrdController]);
-        assert!(cluster.view().get(&key).is_none() && cluster.view().get(&record).is_some());
-    }
-
-    #[test]
-    fn conflicting_crd_waits_until_names_are_free() {
-        let mut cluster = Cluster::default();
-        let first = cluster.put(crd("slas", "Sla")).key.clone();
-        cluster.settle(&[&CrdController]);
-        assert!(meta::condition_is_true(&cluster.json(&first), "Established"));
-
-        let second = cluster.put(crd("others", "Sla")).key.clone();
-        cluster.settle(&[&CrdController]);
-        let waiting = cluster.json(&second);
-        assert!(!meta::condition_is_true(&waiting, "Established"));
-        let reason = meta::condition(&waiting, "NamesAccepted").map(|condition| condition.text("reason").to_owned());
-        assert_eq!(reason.as_deref(), Some("SingularConflict"));
-
-        cluster.remove(&first);
-        cluster.settle(&[&CrdController]);
-        assert!(meta::condition_is_true(&cluster.json(&second), "Established"));
-    }
 }

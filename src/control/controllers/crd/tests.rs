@@ -1,0 +1,128 @@
+use super::*;
+use crate::fixtures::{assert_settled, follow_changes};
+use proptest::prelude::*;
+use raftsman_reconciler::testing::Cluster;
+
+fn crd(plural: &str, kind: &str) -> Value {
+    json!({
+        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+        "metadata": { "name": format!("{plural}.example.com") },
+        "spec": {
+            "group": "example.com", "scope": "Namespaced",
+            "names": { "plural": plural, "singular": kind.to_lowercase(), "kind": kind, "listKind": format!("{kind}List") },
+            "versions": [{ "name": "v1", "served": true, "storage": true }],
+        },
+    })
+}
+
+#[test]
+fn crd_neither_gets_nor_empties_an_internal_table() {
+    let mut cluster = Cluster::default();
+    let mut reserved = crd("revocations", "Revocation");
+    reserved["metadata"]["name"] = "revocations.raftsman.io".into();
+    reserved["spec"]["group"] = "raftsman.io".into();
+    let key = cluster.put(reserved).key.clone();
+    cluster.settle(&[&CrdController::default()]);
+    assert!(!meta::condition_is_true(&cluster.json(&key), "Established"));
+
+    // An earlier release has established it.
+    let record = json!({ "apiVersion": "raftsman.io/v1", "kind": "Revocation", "metadata": { "name": "node.n1" } });
+    let record = cluster.put(record).key.clone();
+    assert_eq!(record.resource.as_str(), "raftsman.io/revocations");
+    cluster.edit(&key, |crd| {
+        crd["status"]["conditions"] = json!([{ "type": "Established", "status": "True" }]);
+        crd["metadata"]["finalizers"] = json!(["customresourcecleanup.apiextensions.k8s.io"]);
+        crd["metadata"]["deletionTimestamp"] = "2020-01-01T00:00:00Z".into();
+    });
+    cluster.settle(&[&CrdController::default()]);
+    assert!(cluster.view().get(&key).is_none() && cluster.view().get(&record).is_some());
+}
+
+#[test]
+fn conflicting_crd_waits_until_names_are_free() {
+    let mut cluster = Cluster::default();
+    let first = cluster.put(crd("slas", "Sla")).key.clone();
+    cluster.settle(&[&CrdController::default()]);
+    assert!(meta::condition_is_true(&cluster.json(&first), "Established"));
+
+    let second = cluster.put(crd("others", "Sla")).key.clone();
+    cluster.settle(&[&CrdController::default()]);
+    let waiting = cluster.json(&second);
+    assert!(!meta::condition_is_true(&waiting, "Established"));
+    let reason = meta::condition(&waiting, "NamesAccepted").map(|condition| condition.text("reason").to_owned());
+    assert_eq!(reason.as_deref(), Some("SingularConflict"));
+
+    cluster.remove(&first);
+    cluster.settle(&[&CrdController::default()]);
+    assert!(meta::condition_is_true(&cluster.json(&second), "Established"));
+}
+
+#[test]
+fn a_deletion_plans_no_established_crd() {
+    let mut cluster = Cluster::default();
+    let controller = CrdController::default();
+    let keys: Vec<_> =
+        (0..20).map(|number| cluster.put(crd(&format!("k{number}s"), &format!("K{number}"))).key.clone()).collect();
+    follow_changes(&mut cluster, &controller, 0);
+
+    let revision = cluster.view().revision();
+    cluster.remove(&keys[0]);
+    assert_eq!(follow_changes(&mut cluster, &controller, revision), 2, "its own key and its group's");
+}
+
+#[test]
+fn a_freed_name_goes_to_one_of_those_that_wait() {
+    let mut cluster = Cluster::default();
+    let controller = CrdController::default();
+    let holder = cluster.put(crd("slas", "Sla")).key.clone();
+    follow_changes(&mut cluster, &controller, 0);
+    let waiting = ["others", "thirds"].map(|plural| cluster.put(crd(plural, "Sla")).key.clone());
+    follow_changes(&mut cluster, &controller, 0);
+
+    cluster.remove(&holder);
+    let plan = cluster.step(&controller, &Key::new(&RESOURCE, "", ".example.com"));
+    assert_eq!(plan.actions().count(), 1);
+    assert_eq!(waiting.map(|key| meta::condition_is_true(&cluster.json(&key), "Established")), [true, false]);
+}
+
+/// Whether another CRD of the group has accepted one of the names that `crd` wants.
+fn has_conflict(crd: &Value, all: &[Value]) -> bool {
+    let mut others = all.iter().filter(|other| *other != crd && other.at("spec.group") == crd.at("spec.group"));
+
+    others.any(|other| {
+        let is_same = |field: &&str| other.at("status.acceptedNames").at(field) == crd.at("spec.names").at(field);
+        ["singular", "kind", "listKind", "shortNames"].iter().any(is_same)
+    })
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
+    #[test]
+    fn following_changes_leaves_nothing_to_a_resync(steps in prop::collection::vec((0..4_usize, 0..6_usize, 0..4_usize, 0..4_usize), 1..25)) {
+        let mut cluster = Cluster::default();
+        let controller = CrdController::default();
+
+        for (operation, number, kind, short) in steps {
+            let group = ["example.com", "sub.example.com"][number % 2];
+            let key = Key::new(&RESOURCE, "", &format!("p{number}s.{group}"));
+            let mut wanted = crd(&format!("p{number}s"), &format!("K{kind}"));
+            wanted["metadata"]["name"] = key.name().into();
+            wanted["spec"]["group"] = group.into();
+            wanted["spec"]["names"]["shortNames"] = json!([format!("s{short}")]);
+
+            let revision = cluster.view().revision();
+            match (operation, cluster.view().get(&key)) {
+                (0, _) => cluster.remove(&key),
+                (_, Some(_)) => cluster.edit(&key, |crd| crd["spec"] = wanted["spec"].clone()),
+                (_, None) => drop(cluster.put(wanted)),
+            }
+            follow_changes(&mut cluster, &controller, revision);
+            assert_settled::<CrdController>(&mut cluster);
+
+            let all: Vec<_> = cluster.view().list(&RESOURCE, None).map(|object| cluster.json(&object.key)).collect();
+            for crd in &all {
+                prop_assert_eq!(meta::condition_is_true(crd, "NamesAccepted"), !has_conflict(crd, &all), "{}", crd);
+            }
+        }
+    }
+}
