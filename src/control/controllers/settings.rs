@@ -104,7 +104,7 @@ pub fn all(settings: Settings) -> Vec<Arc<dyn Controller>> {
         Arc::new(CrdController::default()),
         Arc::new(PolicyTypeChecker),
         Arc::new(ServiceAccountController),
-        Arc::new(ClusterRoleAggregation),
+        Arc::new(ClusterRoleAggregation::default()),
         Arc::new(NodeLeases { heartbeats: settings.heartbeats.clone() }),
         Arc::new(NodeLifecycle {
             heartbeats: settings.heartbeats.clone(),
@@ -227,6 +227,7 @@ mod tests {
         }
 
         let without_numbers = [
+            "clusterrole-aggregation-controller",
             "customresourcedefinition-controller",
             "first-objects-controller",
             "ingress-class-controller",
