@@ -2,6 +2,7 @@
 //!
 //! Mirrors Kubernetes' `pkg/controller/history/controller_history.go`.
 
+use crate::term_index::TermIndex;
 use k8s_openapi::api::apps::v1::ControllerRevision;
 use k8s_openapi::api::core::v1::{PodTemplate, PodTemplateSpec};
 use k8s_openapi::apimachinery::pkg::runtime::RawExtension;
@@ -60,8 +61,25 @@ impl RevisionSource<'_> {
     }
 }
 
+/// The ControllerRevisions that can be adopted, by namespace.
+pub(crate) struct OrphanedRevisions(TermIndex);
+
+impl Default for OrphanedRevisions {
+    fn default() -> Self {
+        Self(TermIndex::new(&CONTROLLER_REVISIONS, |revision| {
+            let is_orphan = revision.meta.controller().is_none() && !revision.meta.deleting;
+            Vec::from_iter(is_orphan.then(|| revision.key.namespace().to_owned()))
+        }))
+    }
+}
+
 /// The owner's revisions, oldest first, and the patches that adopt orphans.
-pub(crate) fn claim(view: &View, owner: &Subject, selector: &Selector) -> (Vec<Revision>, Vec<Action>) {
+pub(crate) fn claim(
+    view: &View,
+    owner: &Subject,
+    selector: &Selector,
+    orphans: &OrphanedRevisions,
+) -> (Vec<Revision>, Vec<Action>) {
     let mut owned = Vec::new();
     let mut changes = Vec::new();
     for object in ownership::controlled(view, &owner.object, &CONTROLLER_REVISIONS) {
@@ -70,8 +88,7 @@ pub(crate) fn claim(view: &View, owner: &Subject, selector: &Selector) -> (Vec<R
     owned.sort_by(|a, b| (a.typed.revision, a.name()).cmp(&(b.typed.revision, b.name())));
 
     if !owner.is_deleting() {
-        let orphans = view.list(&CONTROLLER_REVISIONS, Some(owner.namespace()));
-        let orphans = orphans.filter(|object| object.meta.controller().is_none() && !object.meta.deleting);
+        let orphans = orphans.0.find(view, owner.namespace()).into_iter();
         for object in orphans.filter(|object| selector::matches(selector, object)) {
             let typed = objects::decode::<ControllerRevision>(object);
             changes.extend(typed.and_then(|typed| ownership::adopt(object, &typed.metadata, owner.reference())));

@@ -22,7 +22,10 @@ use raftsman_reconciler::{Controller, Now, Plan, TypeMeta, WorkKey, ownership, s
 use raftsman_state::{Change, Object, Resource, View};
 use std::sync::Arc;
 
-pub struct DaemonSetController;
+#[derive(Default)]
+pub struct DaemonSetController {
+    orphaned_revisions: history::OrphanedRevisions,
+}
 
 /// The inputs and the accumulated output of one plan.
 struct SyncContext<'a> {
@@ -106,16 +109,16 @@ impl Controller for DaemonSetController {
         };
         let subject = Subject { object, type_meta: TypeMeta::DAEMON_SET };
         let mut ctx = SyncContext { view, now, subject, set: &set, spec, hash: String::new(), plan: Plan::none() };
-        reconcile(&mut ctx, &selector);
+        reconcile(&mut ctx, &selector, &self.orphaned_revisions);
         ctx.plan
     }
 }
 
-fn reconcile(ctx: &mut SyncContext<'_>, selector: &Selector) {
+fn reconcile(ctx: &mut SyncContext<'_>, selector: &Selector, orphans: &history::OrphanedRevisions) {
     ctx.plan.chain(ctx.subject.failure_event(ctx.now).into_iter().collect());
 
     let (pods, claims) = ownership::claim_pods(ctx.view, &ctx.subject, selector, |_| true, |_| true);
-    let (revisions, adoptions) = history::claim(ctx.view, &ctx.subject, selector);
+    let (revisions, adoptions) = history::claim(ctx.view, &ctx.subject, selector, orphans);
     if !claims.is_empty() || !adoptions.is_empty() {
         // The next plan sees the result of these adoptions and releases.
         claims.into_iter().chain(adoptions).for_each(|change| ctx.plan.push(change));

@@ -52,7 +52,7 @@ impl Fixture {
     }
 
     fn settle(&mut self) {
-        self.cluster.settle(&[&DaemonSetController]);
+        self.cluster.settle(&[&DaemonSetController::default()]);
     }
 
     fn edit(&mut self, path: &str, value: impl Into<Value>) {
@@ -194,7 +194,7 @@ fn pods_follow_added_removed_and_changed_nodes() {
     let is_queued = |fixture: &Fixture| {
         let view = fixture.cluster.view();
         let change = view.changes_after(&NODES, 0).unwrap().last().unwrap().clone();
-        !DaemonSetController.affected_keys(&change, &view).is_empty()
+        !DaemonSetController::default().affected_keys(&change, &view).is_empty()
     };
 
     fixture.cluster.put(node("n3"));
@@ -281,7 +281,7 @@ fn pod_is_available_after_min_ready_seconds() {
     fixture.settle();
     fixture.run_pods();
     assert_eq!(
-        fixture.cluster.step(&DaemonSetController, &fixture.key.clone()).requeue_after,
+        fixture.cluster.step(&DaemonSetController::default(), &fixture.key.clone()).requeue_after,
         Some(Duration::from_secs(10))
     );
     assert_eq!((fixture.count("numberReady"), fixture.count("numberAvailable")), (2, 0));
@@ -327,7 +327,7 @@ fn failed_pods_are_replaced_with_backoff() {
         let key = fixture.pods()[0].clone();
         fixture.cluster.edit(&key, |pod| set(pod, "status.phase", "Failed"));
         let before = key.name().to_owned();
-        let left = fixture.cluster.step(&DaemonSetController, &fixture.key.clone()).requeue_after;
+        let left = fixture.cluster.step(&DaemonSetController::default(), &fixture.key.clone()).requeue_after;
         (left.map(|left| left.as_secs()), fixture.pods()[0].name() != before)
     };
 
@@ -385,7 +385,7 @@ fn status_is_deferred_only_while_pods_are_starting() {
         fixture.cluster.run_pod(&pod, true);
         let mut now = fixture.cluster.now();
         now.since_last_write = Some(Duration::from_millis(100));
-        let plan = DaemonSetController.plan(&fixture.cluster.view(), &fixture.key, &now);
+        let plan = DaemonSetController::default().plan(&fixture.cluster.view(), &fixture.key, &now);
         outcomes.push((plan.actions().count(), plan.requeue_after));
     }
     assert_eq!(outcomes, [(0, Some(Duration::from_millis(400))), (1, None)]);
@@ -400,12 +400,12 @@ fn nodes_are_matched_without_decoding_them() {
     let now = fixture.cluster.now();
     let view = fixture.cluster.view();
     let change = view.changes_after(&NODES, 0).unwrap().last().unwrap();
-    assert_eq!(DaemonSetController.affected_keys(change, &view), [fixture.key.clone()]);
-    assert!(!DaemonSetController.plan(&view, &fixture.key, &now).is_empty());
+    assert_eq!(DaemonSetController::default().affected_keys(change, &view), [fixture.key.clone()]);
+    assert!(!DaemonSetController::default().plan(&view, &fixture.key, &now).is_empty());
 
     fixture.cluster.edit(&object.key, |node| set(node, "status.phase", "Running"));
     let view = fixture.cluster.view();
     let update = view.changes_after(&NODES, 0).unwrap().last().unwrap();
-    assert!(DaemonSetController.affected_keys(update, &view).is_empty());
+    assert!(DaemonSetController::default().affected_keys(update, &view).is_empty());
     assert!(!was_decoded::<Node>(&object) && !was_decoded::<Node>(&update.object));
 }

@@ -45,7 +45,7 @@ impl Fixture {
     }
 
     pub fn settle(&mut self) {
-        self.cluster.settle(&[&StatefulSetController]);
+        self.cluster.settle(&[&StatefulSetController::default()]);
     }
 
     pub fn pods(&self) -> Vec<String> {

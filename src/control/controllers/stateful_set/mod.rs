@@ -27,7 +27,10 @@ use raftsman_state::{Change, Object, Resource, View};
 use std::ops::Range;
 use std::sync::Arc;
 
-pub struct StatefulSetController;
+#[derive(Default)]
+pub struct StatefulSetController {
+    orphaned_revisions: history::OrphanedRevisions,
+}
 
 /// The inputs and the accumulated output of one plan.
 struct SyncContext<'a> {
@@ -125,12 +128,12 @@ impl Controller for StatefulSetController {
         };
         let subject = Subject { object, type_meta: TypeMeta::STATEFUL_SET };
         let mut ctx = SyncContext { view, now, subject, set, spec, plan: Plan::none() };
-        reconcile(&mut ctx, &selector);
+        reconcile(&mut ctx, &selector, &self.orphaned_revisions);
         ctx.plan
     }
 }
 
-fn reconcile(ctx: &mut SyncContext<'_>, selector: &Selector) {
+fn reconcile(ctx: &mut SyncContext<'_>, selector: &Selector, orphans: &history::OrphanedRevisions) {
     if let Some(failure) = &ctx.now.failure {
         let reason = if failure.verb == "delete" { "FailedDelete" } else { "FailedCreate" };
         let event = ctx.subject.warning_event(reason, format!("{} failed error: {}", failure.verb, failure.message));
@@ -138,7 +141,7 @@ fn reconcile(ctx: &mut SyncContext<'_>, selector: &Selector) {
     }
 
     let (members, pod_claims) = members::claim(ctx, selector);
-    let (revisions, adoptions) = history::claim(ctx.view, &ctx.subject, selector);
+    let (revisions, adoptions) = history::claim(ctx.view, &ctx.subject, selector, orphans);
     if !pod_claims.is_empty() || !adoptions.is_empty() {
         // The next plan sees the result of these adoptions and releases.
         pod_claims.into_iter().chain(adoptions).for_each(|change| ctx.plan.push(change));

@@ -49,9 +49,9 @@ fn no_controller_counts_a_dependent_of_another_namespace() {
     let revision = json!({"apiVersion": "apps/v1", "kind": "ControllerRevision", "revision": 9, "data": {}});
     let cases: [(&dyn Controller, Value, Value); 7] = [
         (&ReplicasController::replica_sets(), workload("apps/v1", "ReplicaSet"), pod()),
-        (&StatefulSetController, workload("apps/v1", "StatefulSet"), pod()),
-        (&StatefulSetController, workload("apps/v1", "StatefulSet"), revision),
-        (&DaemonSetController, workload("apps/v1", "DaemonSet"), pod()),
+        (&StatefulSetController::default(), workload("apps/v1", "StatefulSet"), pod()),
+        (&StatefulSetController::default(), workload("apps/v1", "StatefulSet"), revision),
+        (&DaemonSetController::default(), workload("apps/v1", "DaemonSet"), pod()),
         (&JobController, workload("batch/v1", "Job"), pod()),
         (&DeploymentController::default(), workload("apps/v1", "Deployment"), workload("apps/v1", "ReplicaSet")),
         (&CronJobController, workload("batch/v1", "CronJob"), workload("batch/v1", "Job")),

@@ -105,7 +105,7 @@ fn retention_policy_determines_the_claim_owner() {
     assert_eq!(fixture.pods(), ["web-0"]);
 
     let old_uid = fixture.cluster.view().get(&Key::new(&CLAIMS, "x", "data-web-1")).unwrap().meta.uid.clone();
-    fixture.cluster.settle(&[&crate::garbage_collector::GarbageCollector, &StatefulSetController]);
+    fixture.cluster.settle(&[&crate::garbage_collector::GarbageCollector, &StatefulSetController::default()]);
     assert_ne!(fixture.cluster.view().get(&Key::new(&CLAIMS, "x", "data-web-1")).unwrap().meta.uid, old_uid);
     fixture.run();
     assert_eq!(fixture.pods(), ["web-0", "web-1"]);
@@ -145,7 +145,7 @@ fn recreated_set_waits_for_the_old_claims_to_be_deleted() {
     fixture.settle();
     assert_eq!(fixture.pods().len(), 0);
 
-    fixture.cluster.settle(&[&crate::garbage_collector::GarbageCollector, &StatefulSetController]);
+    fixture.cluster.settle(&[&crate::garbage_collector::GarbageCollector, &StatefulSetController::default()]);
     fixture.run();
     assert_eq!(fixture.pods(), ["web-0", "web-1"]);
     assert_ne!(fixture.cluster.view().get(&key).unwrap().meta.uid, old_uid);
@@ -186,7 +186,7 @@ fn a_pod_is_scaled_down_only_after_it_owns_its_claim() {
     fixture.run();
     fixture.edit("spec.replicas", 1);
     let mut deletes = || {
-        let plan = fixture.cluster.step(&StatefulSetController, &fixture.key.clone());
+        let plan = fixture.cluster.step(&StatefulSetController::default(), &fixture.key.clone());
         plan.actions().filter(|action| action.verb() == "delete").count()
     };
     assert_eq!([deletes(), deletes()], [0, 1]);

@@ -61,7 +61,7 @@ fn availability_is_waited_for() {
     let mut fixture = Fixture::new(set_);
     fixture.settle();
     fixture.run_nodes();
-    let plan = fixture.cluster.step(&StatefulSetController, &fixture.key.clone());
+    let plan = fixture.cluster.step(&StatefulSetController::default(), &fixture.key.clone());
     assert_eq!(plan.requeue_after, Some(std::time::Duration::from_secs(10)));
     assert_eq!((fixture.pods(), &fixture.status()["availableReplicas"]), (vec!["web-0".to_owned()], &json!(0)));
     fixture.cluster.advance(10);
@@ -86,12 +86,12 @@ fn a_name_is_not_used_again_before_its_pod_is_gone() {
         set(node, "status.conditions", json!([{"type": "Ready", "status": "Unknown"}]));
     });
     let gc = pod_gc();
-    fixture.cluster.settle(&[&StatefulSetController, &gc]);
+    fixture.cluster.settle(&[&StatefulSetController::default(), &gc]);
     assert_eq!(fixture.cluster.json(&pod_key("web-0"))["metadata"]["uid"], first["metadata"]["uid"]);
 
     fixture.cluster.remove(&Key::new(&NODES, "", "n1"));
     fixture.cluster.advance(40);
-    fixture.cluster.settle(&[&gc, &StatefulSetController]);
+    fixture.cluster.settle(&[&gc, &StatefulSetController::default()]);
     assert_ne!(fixture.cluster.json(&pod_key("web-0"))["metadata"]["uid"], first["metadata"]["uid"]);
 }
 
@@ -281,7 +281,7 @@ fn rejection_is_reported_as_an_event() {
 
     let mut now = fixture.cluster.now();
     now.failure = Some(Arc::new(raftsman_reconciler::Failure { verb: "create", message: "quota exceeded".into() }));
-    let plan = StatefulSetController.plan(&fixture.cluster.view(), &fixture.key, &now);
+    let plan = StatefulSetController::default().plan(&fixture.cluster.view(), &fixture.key, &now);
     assert!(plan.to_string().contains("Warning FailedCreate: create failed error: quota exceeded"), "{plan}");
 
     let reasons: Vec<String> = fixture
@@ -304,7 +304,7 @@ fn huge_set_is_created_in_bursts_up_to_the_unscheduled_limit() {
         let mut max_creates = 0;
         let mut rounds = 0;
         while rounds < 14 {
-            let plan = fixture.cluster.step(&StatefulSetController, &fixture.key.clone());
+            let plan = fixture.cluster.step(&StatefulSetController::default(), &fixture.key.clone());
             max_creates = max_creates.max(plan.slow_start.len());
             rounds += 1;
         }

@@ -74,7 +74,7 @@ impl Model {
     }
 
     fn apply(&mut self, step: Step) {
-        let controller = StatefulSetController;
+        let controller = StatefulSetController::default();
 
         match step {
             Step::Plan => {
