@@ -154,7 +154,7 @@ pub fn all(settings: Settings) -> Vec<Arc<dyn Controller>> {
         Arc::new(IngressClassController),
         Arc::new(endpoints),
         Arc::new(slices),
-        Arc::new(EndpointSliceMirroring),
+        Arc::new(EndpointSliceMirroring::default()),
         Arc::new(TenantEndpoints { pod_cidrs: settings.cluster_cidrs.iter().map(|(cidr, _)| *cidr).collect() }),
         Arc::new(GarbageCollector),
         Arc::new(SimulationController { heartbeats: settings.heartbeats.clone() }),

@@ -1,7 +1,9 @@
 //! Finds, creates, updates and deletes the EndpointSlices that a controller manages for one source (a Service or an
 //! Endpoints object).
 
+use crate::label_index::LabelIndex;
 use k8s_openapi::api::discovery::v1::{EndpointPort, EndpointSlice};
+use raftsman_apimachinery::selector::Selector;
 use raftsman_reconciler::objects::{self, ENDPOINT_SLICES};
 use raftsman_reconciler::{Action, Now, TypeMeta, WorkKey, patch};
 use raftsman_state::Key;
@@ -59,8 +61,9 @@ pub(super) fn source_of(slice: &Object, controller: &str, resource: &Resource) -
     Some(Key::new(resource, slice.key.namespace(), slice.meta.label(SERVICE_NAME)?))
 }
 
-/// The slices that `controller` manages for a source. While the source exists, they are found by owner reference.
-pub(super) fn list(view: &View, source: &WorkKey, controller: &str) -> Vec<Slice> {
+/// The slices that `controller` manages for a source. While the source exists, they are found by owner reference,
+/// and otherwise in `index`, the controller's own index of EndpointSlices.
+pub(super) fn list(view: &View, index: &LabelIndex, source: &WorkKey, controller: &str) -> Vec<Slice> {
     let is_managed = |slice: &&Arc<Object>| {
         !slice.meta.deleting && source_of(slice, controller, &source.resource).as_ref() == Some(source)
     };
@@ -70,7 +73,11 @@ pub(super) fn list(view: &View, source: &WorkKey, controller: &str) -> Vec<Slice
             let owned = view.by_owner(&object.meta.uid).filter(|slice| slice.key.resource == *ENDPOINT_SLICES);
             owned.filter(is_managed).filter_map(typed).collect()
         }
-        None => view.list(&ENDPOINT_SLICES, Some(source.namespace())).filter(is_managed).filter_map(typed).collect(),
+        None => {
+            let labels = BTreeMap::from([(SERVICE_NAME.to_owned(), source.name().to_owned())]);
+            let labelled = index.select(view, source.namespace(), &Selector::from_map(&labels));
+            labelled.into_iter().filter(is_managed).filter_map(typed).collect()
+        }
     }
 }
 

@@ -6,6 +6,7 @@
 
 use super::managed_slices::{self, GroupKey, MANAGED_BY, Port, SERVICE_NAME};
 use super::member::family;
+use crate::label_index::LabelIndex;
 use k8s_openapi::api::core::v1::{self, EndpointAddress, EndpointSubset, Service};
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointConditions, EndpointSlice};
 use raftsman_reconciler::objects::{self, ENDPOINT_SLICES, ENDPOINTS, SERVICES};
@@ -25,7 +26,15 @@ const NOT_COPIED: [&str; 2] =
 /// Upstream's `MaxEndpointsPerSubset`.
 const MAX_ENDPOINTS_PER_SUBSET: usize = 1000;
 
-pub struct EndpointSliceMirroring;
+pub struct EndpointSliceMirroring {
+    slices: LabelIndex,
+}
+
+impl Default for EndpointSliceMirroring {
+    fn default() -> Self {
+        Self { slices: LabelIndex::new(&ENDPOINT_SLICES) }
+    }
+}
 
 impl Controller for EndpointSliceMirroring {
     fn name(&self) -> &'static str {
@@ -53,7 +62,7 @@ impl Controller for EndpointSliceMirroring {
 
     fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
         let mut plan = Plan::none();
-        let mut existing = managed_slices::by_group(managed_slices::list(view, key, CONTROLLER));
+        let mut existing = managed_slices::by_group(managed_slices::list(view, &self.slices, key, CONTROLLER));
         if let Some((object, endpoints)) = source(view, key) {
             let (groups, skipped) = groups(endpoints.subsets.as_deref().unwrap_or_default());
             if skipped > 0 {
@@ -189,7 +198,7 @@ mod tests {
 
     fn settle(cluster: &mut Cluster) -> Vec<Value> {
         let (endpoints, slices) = controllers();
-        cluster.settle(&[&EndpointSliceMirroring, &slices, &endpoints]);
+        cluster.settle(&[&EndpointSliceMirroring::default(), &slices, &endpoints]);
         let mut slices: Vec<Value> =
             cluster.view().list(&ENDPOINT_SLICES, None).map(|slice| cluster.json(&slice.key)).collect();
         slices.sort_by_key(|slice| slice.text("addressType").to_owned());
@@ -259,7 +268,7 @@ mod tests {
         cluster.put(service(Value::Null));
         let ips: Vec<String> = (0..1003).map(|n| format!("10.9.{}.{}", n / 250, n % 250 + 1)).collect();
         let source = cluster.put(endpoints(&ips.iter().map(String::as_str).collect::<Vec<_>>())).key.clone();
-        let plan = cluster.step(&EndpointSliceMirroring, &source).to_string();
+        let plan = cluster.step(&EndpointSliceMirroring::default(), &source).to_string();
         assert!(plan.contains("TooManyAddressesToMirror") && plan.contains("4 addresses were skipped"), "{plan}");
         assert_eq!(settle(&mut cluster)[0].list("endpoints").len(), MAX_ENDPOINTS_PER_SUBSET);
     }

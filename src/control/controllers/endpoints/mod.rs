@@ -24,7 +24,7 @@ use k8s_openapi::api::core::v1::Service;
 use member::Member;
 use raftsman_apimachinery::selector::Selector;
 use raftsman_reconciler::WorkKey;
-use raftsman_reconciler::objects::{self, NODES, PODS, SERVICES};
+use raftsman_reconciler::objects::{self, ENDPOINT_SLICES, NODES, PODS, SERVICES};
 use raftsman_state::Key;
 use raftsman_state::{Change, Object, View};
 use std::collections::BTreeMap;
@@ -51,7 +51,10 @@ pub fn controllers() -> (EndpointsController, EndpointSliceController) {
         |service: &Object| selected_labels(&*objects::decode::<Service>(service)?).map(Selector::from_map);
     let services = SelectorIndex::new(&SERVICES, selector_of);
     let index = Arc::new(ServiceIndex { services, pods: LabelIndex::new(&PODS) });
-    (EndpointsController { index: index.clone() }, EndpointSliceController { index })
+    (
+        EndpointsController { index: index.clone() },
+        EndpointSliceController { index, slices: LabelIndex::new(&ENDPOINT_SLICES) },
+    )
 }
 
 /// The Services whose endpoints a pod's change affects.

@@ -9,6 +9,7 @@ use super::member::{Member, family};
 use super::{
     ServiceIndex, ZONE, affected_services, is_headless, members, publishes_not_ready, selected_labels, topology, zone,
 };
+use crate::label_index::LabelIndex;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::{
@@ -29,6 +30,7 @@ const MAX_ENDPOINTS_PER_SLICE: usize = 100;
 
 pub struct EndpointSliceController {
     pub(super) index: Arc<ServiceIndex>,
+    pub(super) slices: LabelIndex,
 }
 
 impl Controller for EndpointSliceController {
@@ -82,7 +84,7 @@ impl Controller for EndpointSliceController {
 
     fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
         let mut plan = Plan::none();
-        let existing = managed_slices::list(view, key, CONTROLLER);
+        let existing = managed_slices::list(view, &self.slices, key, CONTROLLER);
 
         let stored_service = objects::get::<Service>(view, key);
         let Some((object, service)) = stored_service.filter(|(object, _)| !object.meta.deleting) else {

@@ -110,9 +110,14 @@ fn is_maintained(view: &View, object: &Object) -> bool {
     }
 }
 
+/// Kept with each Service, because every plan asks it of all Services of the namespace.
+struct HasSelector(bool);
+
 fn selects_pods(view: &View, service: &Key) -> bool {
-    objects::get::<Service>(view, service)
-        .is_some_and(|(object, service)| !object.meta.deleting && selected_labels(&service).is_some())
+    let Some(object) = view.get(service).filter(|object| !object.meta.deleting) else { return false };
+    let has_selector = || objects::decode::<Service>(object).is_some_and(|service| selected_labels(&service).is_some());
+
+    object.summary(|_| HasSelector(has_selector())).0
 }
 
 fn parse_address(text: &str) -> Option<IpAddr> {
@@ -172,7 +177,7 @@ mod tests {
 
     fn settle(cluster: &mut Cluster) {
         let (endpoints, slices) = controllers();
-        cluster.settle(&[&endpoints, &slices, &EndpointSliceMirroring, &controller()]);
+        cluster.settle(&[&endpoints, &slices, &EndpointSliceMirroring::default(), &controller()]);
     }
 
     /// The namespace `x`, with the Service and the pod `web`.
