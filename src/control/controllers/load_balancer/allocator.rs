@@ -8,7 +8,7 @@ use raftsman_config::{AddressPool, AddressRange, LoadBalancerConfig};
 use raftsman_reconciler::WorkKey;
 use raftsman_reconciler::objects::{self, NODES};
 use raftsman_state::Key;
-use raftsman_state::{Resource, Table, View};
+use raftsman_state::{Object, Resource, Table, View};
 use std::collections::HashSet;
 use std::fmt;
 use std::net::IpAddr;
@@ -172,8 +172,8 @@ impl Allocator<'_> {
 
     /// A free IP, the same one if the Service is recreated. The search is bounded by the number of IPs in use.
     fn find_free(&self, service: &Service, ranges: &[&AddressRange]) -> Option<IpAddr> {
-        let nodes = self.view.list(&NODES, None).filter_map(|node| objects::decode::<Node>(node));
-        let nodes: HashSet<IpAddr> = nodes.flat_map(|node| node_addresses(&node)).collect();
+        let nodes: HashSet<IpAddr> =
+            self.view.list(&NODES, None).flat_map(|node| node_addresses(node)).copied().collect();
         let reserved = self.view.table(&Resource::from(RESERVATIONS)).map_or(0, Table::len);
         let attempts =
             u128::try_from(nodes.len().saturating_add(reserved)).ok()?.saturating_add(HANDOVER_ALLOWANCE + 1);
@@ -191,9 +191,17 @@ impl Allocator<'_> {
     }
 }
 
-fn node_addresses(node: &Node) -> Vec<IpAddr> {
-    let all = node.status.iter().flat_map(|status| status.addresses.iter().flatten());
-    all.filter_map(|address| address.address.parse().ok()).collect()
+/// Kept with each Node, because every allocation avoids the addresses of all.
+struct NodeAddresses(Vec<IpAddr>);
+
+fn node_addresses(object: &Object) -> &[IpAddr] {
+    let read = || {
+        let node = objects::decode::<Node>(object).unwrap_or_default();
+        let all = node.status.iter().flat_map(|status| status.addresses.iter().flatten());
+        all.filter_map(|address| address.address.parse().ok()).collect()
+    };
+
+    &object.summary(|_| NodeAddresses(read())).0
 }
 
 /// The IPs and the pool that a Service requests.

@@ -19,6 +19,7 @@ use raftsman_reconciler::subject::Subject;
 use raftsman_reconciler::{Action, Controller, Now, Plan, TypeMeta, WorkKey};
 use raftsman_state::{Change, Object, Resource, View};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -29,13 +30,42 @@ pub struct LoadBalancerController {
     pub node_ports: RangeInclusive<u16>,
 }
 
-/// The Service, if this controller manages its IPs.
+/// What a search among all Services asks of each. Built once per revision, so that a search decodes only its matches.
+#[derive(Default)]
+struct ServiceSummary {
+    is_managed: bool,
+    has_sharing_key: bool,
+    /// The ports at which it is served on the nodes' addresses.
+    held_ports: Option<BTreeSet<String>>,
+}
+
+impl ServiceSummary {
+    fn of(object: &Object) -> &Self {
+        object.summary(|_| objects::decode::<Service>(object).map(|service| Self::new(&service)).unwrap_or_default())
+    }
+
+    fn new(service: &Service) -> Self {
+        let is_managed = load_balancer::is_managed(service);
+
+        Self {
+            is_managed,
+            has_sharing_key: sharing::key(service).is_some(),
+            held_ports: (is_managed && node_addresses::serves(service)).then(|| node_addresses::ports(service)),
+        }
+    }
+}
+
+/// Whether this controller manages the Service's IPs.
+fn is_managed(object: &Object) -> bool {
+    !object.meta.deleting && ServiceSummary::of(object).is_managed
+}
+
 fn managed_service(object: &Arc<Object>) -> Option<Arc<Service>> {
-    objects::decode::<Service>(object).filter(|service| load_balancer::is_managed(service) && !object.meta.deleting)
+    is_managed(object).then(|| objects::decode(object)).flatten()
 }
 
 fn has_sharing_key(object: &Object) -> bool {
-    objects::decode::<Service>(object).is_some_and(|service| sharing::key(&service).is_some())
+    ServiceSummary::of(object).has_sharing_key
 }
 
 fn status_ips(service: &Service) -> Vec<&str> {
@@ -63,11 +93,7 @@ impl Controller for LoadBalancerController {
         }
 
         if key.resource == *SERVICES {
-            let mut keys = if !change.deleted && managed_service(&change.object).is_some() {
-                vec![key.clone()]
-            } else {
-                Vec::new()
-            };
+            let mut keys = if !change.deleted && is_managed(&change.object) { vec![key.clone()] } else { Vec::new() };
             if change.previous.iter().chain([&change.object]).any(|object| has_sharing_key(object)) {
                 // Its ports or sharing key may affect what the others can share.
                 let others = view.list(&SERVICES, Some(key.namespace())).filter(|object| has_sharing_key(object));
@@ -89,10 +115,7 @@ impl Controller for LoadBalancerController {
     }
 
     fn all_keys(&self, view: &View) -> Vec<WorkKey> {
-        view.list(&SERVICES, None)
-            .filter(|object| managed_service(object).is_some())
-            .map(|object| object.key.clone())
-            .collect()
+        view.list(&SERVICES, None).filter(|object| is_managed(object)).map(|object| object.key.clone()).collect()
     }
 
     fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {

@@ -3,7 +3,7 @@
 //! The Service's status lists the addresses, and nodes forward only the Service's ports on them. A condition repeats the
 //! list, which tells this controller's status from another's.
 
-use super::{managed_service, status_ips};
+use super::{ServiceSummary, managed_service, status_ips};
 use crate::NodeSummary;
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
@@ -92,14 +92,13 @@ pub(super) fn serves(service: &Service) -> bool {
         .any(|condition| condition.type_ == CONDITION && condition.message == status_ips(service).join(", "))
 }
 
-fn ports(service: &Service) -> BTreeSet<String> {
+pub(super) fn ports(service: &Service) -> BTreeSet<String> {
     let name = |port: &ServicePort| format!("{}/{}", port.protocol.as_deref().unwrap_or("TCP"), port.port);
     service.spec.iter().flat_map(|spec| spec.ports.iter().flatten()).map(name).collect()
 }
 
-fn held_ports(object: &Object) -> Option<BTreeSet<String>> {
-    let service = objects::decode::<Service>(object)?;
-    (raftsman_api::load_balancer::is_managed(&service) && serves(&service)).then(|| ports(&service))
+fn held_ports(object: &Object) -> Option<&BTreeSet<String>> {
+    ServiceSummary::of(object).held_ports.as_ref()
 }
 
 #[derive(PartialEq)]
@@ -230,9 +229,9 @@ fn taken_port(view: &View, key: &Key, service: &Service, ports: &BTreeSet<String
     };
 
     view.list(&SERVICES, None).filter(|other| other.key != *key).find_map(|other| {
-        let port = held_ports(other)?.into_iter().find(|port| ports.contains(port))?;
+        let port = held_ports(other)?.intersection(ports).next()?;
         let holder = objects::decode::<Service>(other)?;
-        (rank(&holder) < rank(service)).then_some(port)
+        (rank(&holder) < rank(service)).then(|| port.clone())
     })
 }
 

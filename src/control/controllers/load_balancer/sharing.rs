@@ -4,7 +4,7 @@
 //! status.
 
 use super::error::{AllocationError, SharingConflict};
-use super::{managed_service, status_ips};
+use super::{has_sharing_key, managed_service, status_ips};
 use k8s_openapi::api::core::v1::Service;
 use raftsman_api::load_balancer::{Reservation, sharing_key};
 use raftsman_reconciler::objects::{self, SERVICES};
@@ -18,10 +18,15 @@ pub(super) fn key(service: &Service) -> Option<&str> {
     sharing_key(|name| service.metadata.annotations.as_ref()?.get(name).map(String::as_str))
 }
 
+/// The managed Services that have a sharing key, of one namespace or of all.
+fn with_sharing_key(view: &View, namespace: Option<&str>) -> impl Iterator<Item = Arc<Service>> {
+    view.list(&SERVICES, namespace).filter(|object| has_sharing_key(object)).filter_map(managed_service)
+}
+
 /// The addresses of the Services that have the same key.
 pub(super) fn addresses(view: &View, service: &Service) -> Vec<IpAddr> {
     let Some(own_key) = key(service) else { return Vec::new() };
-    let peers = view.list(&SERVICES, service.metadata.namespace.as_deref()).filter_map(managed_service);
+    let peers = with_sharing_key(view, service.metadata.namespace.as_deref());
     peers.filter(|peer| key(peer) == Some(own_key)).flat_map(|peer| parsed_status_ips(&peer)).collect()
 }
 
@@ -44,9 +49,8 @@ pub(super) fn check(
     let holder_service = holder.map(holder_service).transpose()?;
 
     // Between two reservations, the address still belongs to those that shared it, in whichever namespace they are.
-    let sharers =
-        view.list(&SERVICES, holder.map(|reservation| reservation.namespace.as_str())).filter_map(managed_service);
-    let sharers = sharers.filter(|other| key(other).is_some() && parsed_status_ips(other).contains(&ip));
+    let sharers = with_sharing_key(view, holder.map(|reservation| reservation.namespace.as_str()));
+    let sharers = sharers.filter(|other| parsed_status_ips(other).contains(&ip));
 
     // Of two that conflict on an address that both use, the older one stays.
     let uses_it = parsed_status_ips(service).contains(&ip);
