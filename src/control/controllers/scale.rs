@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 
 /// The scale support of a built-in or custom kind.
+#[derive(Clone)]
 pub(crate) struct ScalableKind {
     pub resource: Resource,
     /// The qualified resource name, such as `deployments.apps`.
@@ -67,8 +68,13 @@ impl ScalableKind {
         }
     }
 
+    /// Kept with the CRD, because reading it builds all of its schemas.
     fn from_crd(crd: &Arc<Object>) -> Option<Self> {
-        let kinds = served_kinds(&serde_json::from_slice(&crd.json()).ok()?, crd.revision);
+        crd.summary(|json| Self::from_crd_json(json, crd.revision)).clone()
+    }
+
+    fn from_crd_json(json: &[u8], revision: u64) -> Option<Self> {
+        let kinds = served_kinds(&serde_json::from_slice(json).ok()?, revision);
         // Objects are stored in one version.
         kinds
             .iter()
