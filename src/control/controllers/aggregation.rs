@@ -7,9 +7,11 @@ use std::sync::LazyLock;
 
 pub static API_SERVICES: LazyLock<Resource> = LazyLock::new(|| Resource::from("apiregistration.k8s.io/apiservices"));
 
+struct IsRemote(bool);
+
 /// Whether an APIService points to an extension API server rather than to the masters.
 pub fn is_remote(service: &Object) -> bool {
-    serde_json::from_slice::<Value>(&service.json()).is_ok_and(|json| json.has("spec.service"))
+    service.summary(|json| IsRemote(serde_json::from_slice::<Value>(json).is_ok_and(|json| json.has("spec.service")))).0
 }
 
 /// Whether any extension API server is registered.

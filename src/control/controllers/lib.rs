@@ -18,6 +18,7 @@ mod endpoints;
 mod event_ttl;
 pub mod fencing;
 mod fencing_witnesses;
+mod finalizers;
 #[cfg(test)]
 mod fixtures;
 mod flow_control;

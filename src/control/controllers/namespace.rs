@@ -3,7 +3,7 @@
 //! Mirrors Kubernetes' `pkg/controller/namespace/deletion/namespaced_resources_deleter.go` and
 //! `status_condition_utils.go`.
 
-use crate::{aggregation, crd};
+use crate::{aggregation, crd, finalizers};
 use k8s_openapi::api::core::v1::{Namespace, NamespaceCondition, NamespaceStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use raftsman_apimachinery::conditions;
@@ -142,9 +142,8 @@ impl Content {
             let dot = if group.is_empty() { "" } else { "." };
             *resources.entry(format!("{plural}{dot}{group}")).or_default() += 1;
             if object.meta.deleting {
-                let json: Value = serde_json::from_slice(&object.json()).unwrap_or_default();
-                for finalizer in json.list("metadata.finalizers").iter().filter_map(Value::as_str) {
-                    *finalizers.entry(finalizer.to_owned()).or_default() += 1;
+                for finalizer in finalizers::of(object) {
+                    *finalizers.entry(finalizer.clone()).or_default() += 1;
                 }
             }
         }

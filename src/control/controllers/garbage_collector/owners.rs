@@ -3,7 +3,8 @@
 use super::FOREGROUND;
 use crate::aggregation::{self, API_SERVICES};
 use crate::crd::outline;
-use raftsman_apimachinery::meta::{self, OwnerRef};
+use crate::finalizers;
+use raftsman_apimachinery::meta::OwnerRef;
 use raftsman_apimachinery::value::At;
 use raftsman_reconciler::ownership::can_own;
 use raftsman_reconciler::{Action, TypeMeta, objects};
@@ -17,10 +18,7 @@ use std::sync::Arc;
 
 /// Whether the object is in foreground deletion, waiting for its dependents.
 pub(super) fn is_deleting_dependents(object: &Object) -> bool {
-    object.meta.deleting && {
-        let json: Value = serde_json::from_slice(&object.json()).unwrap_or_default();
-        meta::finalizers(&json).contains(&FOREGROUND)
-    }
+    object.meta.deleting && finalizers::of(object).iter().any(|name| name == FOREGROUND)
 }
 
 /// Whether all owners exist, are valid and are not being deleted, judging by metadata alone. If so, there is nothing to
