@@ -1,10 +1,10 @@
 //! Conflict detection for `--overwrite=false`: the manifest must not undo changes made by others since the last apply.
 
-use crate::apply::merge::{LAST_APPLIED, field_schema, list_items, merges};
+use crate::apply::merge::{KeyedItems, LAST_APPLIED, field_schema, list_items, merges};
 use raftsman_apimachinery::quantity::Quantity;
 use raftsman_apimachinery::schema::Shape;
 use serde_json::{Map, Value};
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 
 /// Returns the paths of fields whose `live` value matches neither `last` nor `desired`. Fields in neither manifest,
 /// such as defaults, are not conflicts.
@@ -42,16 +42,12 @@ fn check_fields(
 /// Checks list items that are identified by a merge key.
 fn check_items(path: &str, all: [&Value; 3], key: &str, shape: Option<&Shape>, conflicting_paths: &mut Vec<String>) {
     let [last, _, desired] = all;
-    let mut keys: Vec<&Value> = Vec::new();
-    for item in list_items(last).chain(list_items(desired)) {
-        if !keys.contains(&&item[key]) {
-            keys.push(&item[key]);
-        }
-    }
+    let lists = all.map(|list| KeyedItems::new(list, key));
 
-    for name in keys {
-        let [last, live, desired] =
-            all.map(|list| list_items(list).find(|item| item[key] == *name).unwrap_or(&Value::Null));
+    let mut seen = HashSet::new();
+    let names = list_items(last).chain(list_items(desired)).map(|item| &item[key]);
+    for name in names.filter(|name| seen.insert(*name)) {
+        let [last, live, desired] = lists.each_ref().map(|items| items.get(name));
         let name = name.as_str().map_or_else(|| name.to_string(), str::to_owned);
         check_value(&format!("{path}[{key}={name}]"), [last, live, desired], shape, conflicting_paths);
     }

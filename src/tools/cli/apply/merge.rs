@@ -6,7 +6,7 @@
 use raftsman_apimachinery::schema::{FieldRule, PatchStrategy, Shape};
 use raftsman_resources::registry;
 use serde_json::{Map, Value, json};
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 /// The same annotation as kubectl's, so that both tools can manage one object.
 pub const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
@@ -36,7 +36,8 @@ fn diff_objects(last: &Value, live: &Value, desired: &Value, shape: Option<&Shap
             Value::Object(_) => Value::Object(diff_objects(last, live, value, inner)),
             Value::Array(items) => match rule {
                 Some(rule) if merges(rule) && rule.merge_key.is_empty() => {
-                    let removed: Vec<&Value> = list_items(last).filter(|item| !items.contains(item)).collect();
+                    let kept: HashSet<&Value> = items.iter().collect();
+                    let removed: Vec<&Value> = list_items(last).filter(|item| !kept.contains(item)).collect();
                     if !removed.is_empty() {
                         patch.insert(format!("$deleteFromPrimitiveList/{name}"), json!(removed));
                     }
@@ -84,20 +85,42 @@ fn diff_list(last: &Value, live: &Value, desired: &[Value], rule: &FieldRule, sh
         Some(Shape::List(items)) => Some(&**items),
         _ => None,
     };
-    let matching_item =
-        |all: &Value, item: &Value| list_items(all).find(|other| other[key] == item[key]).cloned().unwrap_or_default();
+    let last_items = KeyedItems::new(last, key);
+    let live_items = KeyedItems::new(live, key);
+
     let mut patch: Vec<Value> = Vec::new();
     for item in desired {
-        let last = matching_item(last, item);
-        let live = matching_item(live, item);
+        let last = last_items.get(&item[key]);
+        let live = live_items.get(&item[key]);
         let retains = rule.strategy == PatchStrategy::MergeRetainKeys;
         let merged =
-            if retains { diff_retain_keys(&last, &live, item, shape) } else { diff_objects(&last, &live, item, shape) };
+            if retains { diff_retain_keys(last, live, item, shape) } else { diff_objects(last, live, item, shape) };
         patch.push(Value::Object(merged));
     }
-    let removed = list_items(last).filter(|item| !desired.iter().any(|other| other[key] == item[key]));
+
+    let desired_keys: HashSet<&Value> = desired.iter().map(|item| &item[key]).collect();
+    let removed = list_items(last).filter(|item| !desired_keys.contains(&item[key]));
     patch.extend(removed.map(|item| json!({"$patch": "delete", key: item[key]})));
     Value::Array(patch)
+}
+
+/// The items of a list by their merge key.
+pub(super) struct KeyedItems<'a>(HashMap<&'a Value, &'a Value>);
+
+impl<'a> KeyedItems<'a> {
+    pub fn new(list: &'a Value, key: &str) -> Self {
+        let mut items = HashMap::new();
+        for item in list_items(list) {
+            items.entry(&item[key]).or_insert(item);
+        }
+
+        Self(items)
+    }
+
+    /// The first item with this value of the merge key, or null.
+    pub fn get(&self, name: &Value) -> &'a Value {
+        self.0.get(name).copied().unwrap_or(&Value::Null)
+    }
 }
 
 fn repeats_key<'a>(mut items: impl Iterator<Item = &'a Value>, key: &str) -> bool {

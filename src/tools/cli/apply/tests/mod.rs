@@ -1,3 +1,4 @@
 mod apply;
 mod conflict;
+mod keyed_items;
 mod merge;
