@@ -7,6 +7,7 @@ use clap::Args;
 use raftsman_client::connect::Cluster;
 use raftsman_client::output::columns;
 use serde_json::Value;
+use std::collections::{HashMap, HashSet};
 use std::process::ExitCode;
 
 /// `raftsman top nodes`.
@@ -39,12 +40,15 @@ pub(super) fn table(options: &NodesOptions, mut metrics: Vec<Value>, nodes: &[Va
     let name = |object: &Value| text(&object["metadata"]["name"]);
     common.sort(&mut metrics, |item| Usage::from_resource_list(&item["usage"]));
 
+    let nodes_by_name: HashMap<String, &Value> = nodes.iter().map(|node| (name(node), node)).collect();
+    let measured: HashSet<String> = metrics.iter().map(name).collect();
+
     let head = ["NAME", "CPU(cores)", "CPU(%)", "MEMORY(bytes)", "MEMORY(%)"].map(str::to_owned);
     let mut rows: Vec<[String; 5]> = if common.no_headers { Vec::new() } else { vec![head] };
     for item in &metrics {
         let name = name(item);
         let used = Usage::from_resource_list(&item["usage"]);
-        let node = nodes.iter().find(|node| node["metadata"]["name"] == *name);
+        let node = nodes_by_name.get(&name);
         let total = node.map(|node| Usage::from_resource_list(&node["status"][basis])).unwrap_or_default();
         rows.push([
             name,
@@ -55,7 +59,7 @@ pub(super) fn table(options: &NodesOptions, mut metrics: Vec<Value>, nodes: &[Va
         ]);
     }
 
-    let without_metrics = nodes.iter().map(name).filter(|node| !metrics.iter().any(|item| name(item) == *node));
+    let without_metrics = nodes.iter().map(name).filter(|node| !measured.contains(node));
     rows.extend(without_metrics.map(|node| {
         let unknown = || "<unknown>".to_owned();
         [node, unknown(), unknown(), unknown(), unknown()]
