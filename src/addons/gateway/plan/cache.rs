@@ -48,6 +48,14 @@ impl fmt::Display for NamespacedName {
 /// Objects of one kind.
 pub type Objects<T> = BTreeMap<NamespacedName, Arc<T>>;
 
+/// The objects of one namespace, in order.
+pub fn in_namespace<'a, T>(
+    objects: &'a Objects<T>,
+    namespace: &str,
+) -> impl Iterator<Item = (&'a NamespacedName, &'a Arc<T>)> {
+    objects.range(NamespacedName::new(namespace, "")..).take_while(move |(name, _)| name.namespace == namespace)
+}
+
 /// The parsed certificate and key of a Secret, or the parse error.
 pub type Certificate = Result<Arc<CertifiedKey>, KeyPairError>;
 

@@ -1,6 +1,6 @@
 //! Finds a Service that would hide the clients' addresses from this proxy.
 
-use crate::plan::cache::{NamespacedName, ObjectCache, Settings};
+use crate::plan::cache::{NamespacedName, ObjectCache, Settings, in_namespace};
 use k8s_openapi::api::core::v1::Service;
 use std::collections::BTreeMap;
 
@@ -17,10 +17,7 @@ pub(super) fn hiding_service<'a>(cache: &'a ObjectCache, settings: &Settings) ->
     };
     let may_select_proxy = |service: &Service| !selector(service).into_iter().flatten().any(contradicts);
 
-    cache
-        .services
-        .range(NamespacedName::new(&own.namespace, "")..)
-        .take_while(|(name, _)| name.namespace == own.namespace)
+    in_namespace(&cache.services, &own.namespace)
         .find(|(_, service)| masquerades(service) && may_select_proxy(service))
         .map(|(name, _)| name)
 }

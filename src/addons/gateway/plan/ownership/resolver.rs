@@ -111,9 +111,10 @@ impl<'a> Resolver<'a> {
         let index = ClaimIndex::new(claims);
         let mut hosts: BTreeSet<HostPattern> = claims.iter().map(|claim| claim.host.clone()).collect();
 
+        let users: Namespaces<'_> = claims.iter().map(|claim| claim.namespace()).collect();
         let mut assigned: HostMap<Namespaces<'_>> = HostMap::default();
         for (host, namespace) in &self.assignments {
-            if address == SHARED_ADDRESS || claims.iter().any(|claim| claim.namespace() == *namespace) {
+            if address == SHARED_ADDRESS || users.contains(namespace) {
                 assigned.entry(host).insert(namespace);
                 hosts.insert(host.clone());
             }
