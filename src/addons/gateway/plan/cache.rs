@@ -5,8 +5,11 @@ use crate::plan::gateway_api::{
     BackendTlsPolicy, CaConfigMap, Gateway, GatewayClass, ListenerSet, ReferenceGrant, RouteKind, RouteObject,
 };
 use crate::plan::ingress::secrets::SecretData;
+use crate::plan::ownership::ASSIGN_ANNOTATION;
 use crate::plan::ownership::record::{CONFIG_MAP, HostRecord, StoredRecord};
+use crate::plan::referenced::Referenced;
 use crate::plan::regex_cache::RegexCache;
+use crate::plan::status::{self, Address};
 use crate::plan::table::ListenerId;
 use k8s_openapi::api::core::v1::{Namespace, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
@@ -69,14 +72,14 @@ pub struct ObjectCache {
     pub listener_sets: Objects<ListenerSet>,
     pub routes: BTreeMap<RouteKind, Objects<RouteObject>>,
     pub backend_tls_policies: Objects<BackendTlsPolicy>,
-    pub ca_config_maps: Objects<CaConfigMap>,
+    pub ca_config_maps: Referenced<CaConfigMap>,
     pub grants: Objects<ReferenceGrant>,
-    pub namespaces: Objects<Namespace>,
-    pub services: Objects<Service>,
+    pub namespaces: Referenced<Namespace>,
+    pub services: Referenced<Service>,
     /// Secrets of type `kubernetes.io/tls`.
-    pub certificates: Objects<Certificate>,
+    pub certificates: Referenced<Certificate>,
     /// The Secret data that Ingress annotations may read.
-    pub secrets: Objects<SecretData>,
+    pub secrets: Referenced<SecretData>,
     /// EndpointSlices, grouped by Service.
     pub slices: BTreeMap<NamespacedName, BTreeMap<NamespacedName, Arc<EndpointSlice>>>,
     /// The Service under which each EndpointSlice is kept in `slices`.
@@ -85,6 +88,8 @@ pub struct ObjectCache {
     pub stored_hosts: Objects<StoredRecord>,
     /// The result of this replica's last plan, which may not be stored yet.
     pub planned_hosts: Option<HostRecord>,
+    /// The addresses that the last plan published for Ingresses.
+    pub planned_addresses: Vec<Address>,
     pub compiled: Arc<RegexCache>,
     /// Tenants of which some objects did not fit in this cache.
     pub over_quota: BTreeSet<String>,
@@ -97,14 +102,37 @@ impl ObjectCache {
         self.routes.entry(kind).or_default()
     }
 
+    /// Call this before a plan, so that only its lookups count.
+    pub fn forget_lookups(&mut self) {
+        self.ca_config_maps.forget_lookups();
+        self.namespaces.forget_lookups();
+        self.services.forget_lookups();
+        self.certificates.forget_lookups();
+        self.secrets.forget_lookups();
+    }
+
+    /// The addresses of the Service in front of the proxies.
+    pub fn shared_addresses(&self, settings: &Settings) -> Vec<Address> {
+        let service = settings.service.as_ref().and_then(|service| self.services.get(service));
+        service.map(|service| status::addresses(service)).unwrap_or_default()
+    }
+
+    /// The namespaces that count even if no object refers to them. Each change of one requests a plan.
+    pub fn special_namespaces(&self) -> impl Iterator<Item = &str> {
+        self.namespaces
+            .unrecorded()
+            .iter()
+            .filter(|(_, namespace)| is_special(namespace))
+            .map(|(key, _)| key.name.as_str())
+    }
+
     pub fn is_tenant(&self, namespace: &str) -> bool {
-        let namespace = self.namespaces.get(&NamespacedName::new("", namespace));
-        let label = namespace.and_then(|namespace| namespace.metadata.labels.as_ref()?.get(tenant::LABEL));
-        tenant::is_tenant(label.map(String::as_str))
+        let namespace = self.namespaces.unrecorded().get(&NamespacedName::new("", namespace));
+        namespace.is_some_and(|namespace| has_tenant_label(namespace))
     }
 
     pub fn tenants(&self) -> BTreeSet<String> {
-        self.namespaces.keys().map(|key| &key.name).filter(|name| self.is_tenant(name)).cloned().collect()
+        self.special_namespaces().filter(|name| self.is_tenant(name)).map(str::to_owned).collect()
     }
 
     pub fn stored_record(&self, settings: &Settings) -> Option<&StoredRecord> {
@@ -122,6 +150,17 @@ impl ObjectCache {
         let labels = namespace.and_then(|namespace| namespace.metadata.labels.as_ref());
         labels.is_some_and(|labels| labels.contains_key(raftsman_api::placement::TEMPLATE_LABEL))
     }
+}
+
+fn has_tenant_label(namespace: &Namespace) -> bool {
+    let label = namespace.metadata.labels.as_ref().and_then(|labels| labels.get(tenant::LABEL));
+    tenant::is_tenant(label.map(String::as_str))
+}
+
+/// Whether the namespace is a tenant, or has hosts assigned to it.
+pub fn is_special(namespace: &Namespace) -> bool {
+    has_tenant_label(namespace)
+        || namespace.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(ASSIGN_ANNOTATION))
 }
 
 /// Selects the objects that this proxy serves, and describes how clients reach it.

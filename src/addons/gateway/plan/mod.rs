@@ -16,6 +16,7 @@ pub mod memory;
 pub mod normalize;
 pub mod ownership;
 pub mod paths;
+pub mod referenced;
 mod regex_budget;
 pub mod regex_cache;
 mod regex_cost;
@@ -79,8 +80,7 @@ impl Plan {
         plan.warnings.extend(backends::ignored_endpoints(cache, &plan.table));
         plan.warnings.extend(plan.table.over_limit.iter().map(|namespace| over_limit_warning(cache, namespace)));
 
-        let service = settings.service.as_ref().and_then(|service| cache.services.get(service));
-        let addresses = service.map(|service| status::addresses(service)).unwrap_or_default();
+        let addresses = cache.shared_addresses(settings);
         if !addresses.is_empty() {
             let ingresses = ingress::served(cache, settings).into_iter();
             plan.statuses.extend(ingresses.filter_map(|(name, ingress)| ingress_status(name, ingress, &addresses)));
@@ -138,7 +138,8 @@ fn over_limit_warning(cache: &ObjectCache, namespace: &str) -> Warning {
     }
 }
 
-fn ingress_status(name: &NamespacedName, ingress: &Ingress, addresses: &[Address]) -> Option<StatusChange> {
+/// `None` if the Ingress already has these addresses.
+pub fn ingress_status(name: &NamespacedName, ingress: &Ingress, addresses: &[Address]) -> Option<StatusChange> {
     let current = ingress.status.as_ref().and_then(|status| status.load_balancer.as_ref()?.ingress.as_ref());
     let current: Vec<Address> = current
         .into_iter()

@@ -33,7 +33,7 @@ pub fn ingress_warnings(ingresses: &[Value], classes: &[Value], namespaces: &[Va
     let cache = ObjectCache {
         ingresses: decode(ingresses),
         ingress_classes: decode(classes),
-        namespaces: decode(namespaces),
+        namespaces: decode(namespaces).into(),
         ..ObjectCache::default()
     };
 

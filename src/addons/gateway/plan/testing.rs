@@ -42,10 +42,10 @@ pub fn cache_from_yaml(yaml: &str) -> ObjectCache {
             "TCPRoute" => put(cache.routes_mut(RouteKind::Tcp), name, object),
             "UDPRoute" => put(cache.routes_mut(RouteKind::Udp), name, object),
             "BackendTLSPolicy" => put(&mut cache.backend_tls_policies, name, object),
-            "ConfigMap" => put(&mut cache.ca_config_maps, name, object),
+            "ConfigMap" => put(cache.ca_config_maps.objects_mut(), name, object),
             "ReferenceGrant" => put(&mut cache.grants, name, object),
-            "Namespace" => put(&mut cache.namespaces, name, object),
-            "Service" => put(&mut cache.services, name, object),
+            "Namespace" => put(cache.namespaces.objects_mut(), name, object),
+            "Service" => put(cache.services.objects_mut(), name, object),
             "EndpointSlice" => {
                 let service = metadata["labels"][backends::SERVICE_LABEL].as_str().unwrap();
                 let service = NamespacedName::new(&name.namespace, service);
@@ -54,7 +54,7 @@ pub fn cache_from_yaml(yaml: &str) -> ObjectCache {
             }
             // The certificate is generated.
             "Secret" => {
-                cache.certificates.insert(name.clone(), Arc::new(Ok(certificate(&name.name))));
+                cache.certificates.objects_mut().insert(name.clone(), Arc::new(Ok(certificate(&name.name))));
             }
             other => panic!("unsupported kind {other}"),
         }

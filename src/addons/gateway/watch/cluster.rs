@@ -49,7 +49,7 @@ pub struct PendingWrites {
     pub warnings: Vec<Warning>,
 }
 
-fn name_of(object: &Value) -> NamespacedName {
+pub fn name_of(object: &Value) -> NamespacedName {
     let text = |field: &str| object["metadata"][field].as_str().unwrap_or_default();
     NamespacedName::new(text("namespace"), text("name"))
 }
@@ -144,16 +144,16 @@ impl ClusterState {
         }
     }
 
-    /// Applies a change, and requests a new plan unless it had no effect.
+    /// Applies a change, and requests a new plan unless it cannot alter the last one.
     pub fn apply(&self, kind: &WatchedKind, change: Change) {
         let mut cache = self.cache.lock();
         let paced_namespace = self.paced_namespace(&cache, &change);
-        let has_changed = (kind.put)(&mut cache, change);
+        let needs_plan = (kind.put)(&mut cache, change);
 
         if kind.kind == "Namespace" {
             self.quota.set_tenants(cache.tenants());
         }
-        if !has_changed {
+        if !needs_plan {
             return;
         }
 
@@ -217,6 +217,7 @@ impl ClusterState {
         let mut cache = self.cache.lock();
         let start = Instant::now();
         cache.over_quota = self.quota.over_quota();
+        cache.forget_lookups();
 
         let Plan { table, mut statuses, services, warnings, hosts } =
             Plan::new(&cache, &self.settings, jiff::Timestamp::now());
@@ -234,9 +235,18 @@ impl ClusterState {
             record: hosts.clone(),
         });
         cache.planned_hosts = Some(hosts);
+        cache.planned_addresses = cache.shared_addresses(&self.settings);
         self.pacer.lock().record_plan(start, start.elapsed());
 
         PendingWrites { statuses, services, warnings, hosts: update }
+    }
+
+    /// Takes a request for a plan, however long it would be delayed.
+    #[cfg(test)]
+    pub(super) fn is_plan_requested(&self) -> bool {
+        use futures::FutureExt as _;
+
+        self.changed.notified().now_or_never().is_some() || self.pacer.lock().next_delay(Instant::now()).is_some()
     }
 
     async fn paced_plan_due(&self) {
@@ -279,16 +289,16 @@ mod tests {
         let cluster = ClusterState::new(Settings::default(), shared);
         *cluster.cache.lock() = cache_from_yaml(&format!("{TENANT}kind: Namespace\nmetadata: {{ name: default }}"));
 
-        let services = WATCHED_KINDS.into_iter().find(|kind| kind.kind == "Service").unwrap();
-        let starts_a_plan = |namespace: &str| {
-            cluster.apply(&services, Change::Put(json!({ "metadata": { "name": "a", "namespace": namespace } })));
+        let ingresses = WATCHED_KINDS.into_iter().find(|kind| kind.kind == "Ingress").unwrap();
+        let starts_a_plan = |namespace: &str, name: &str| {
+            cluster.apply(&ingresses, Change::Put(json!({ "metadata": { "name": name, "namespace": namespace } })));
             cluster.plan_needed().now_or_never().is_some()
         };
-        assert!(starts_a_plan("shop"));
+        assert!(starts_a_plan("shop", "a"));
 
         cluster.pacer.lock().record_plan(Instant::now(), Duration::from_secs(3600));
-        assert!(!starts_a_plan("shop"));
-        assert!(starts_a_plan("default"));
+        assert!(!starts_a_plan("shop", "b"));
+        assert!(starts_a_plan("default", "a"));
     }
 
     #[tokio::test]

@@ -10,6 +10,7 @@ mod pacer;
 mod quota;
 mod raw_object;
 mod reflector;
+mod relevance;
 mod services;
 mod stall;
 mod writer;

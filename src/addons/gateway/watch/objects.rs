@@ -5,6 +5,7 @@ use crate::plan::gateway_api::RouteKind;
 use crate::plan::ingress::secrets::{self, SECRET_SELECTOR};
 use crate::watch::cluster::{put, put_certificates};
 use crate::watch::reflector::{Change, ListWatch};
+use crate::watch::relevance::{put_host_record, put_ingress, put_namespace, put_referenced};
 
 /// Applies a change to the cache. Returns whether a new plan is needed.
 type Put = fn(&mut ObjectCache, Change) -> bool;
@@ -42,13 +43,13 @@ pub const WATCHED_KINDS: [WatchedKind; 18] = [
     WatchedKind {
         kind: "ConfigMap",
         source: ListWatch { field_selector: "metadata.name=gateway-hosts", ..ListWatch::all("/api/v1/configmaps") },
-        put: |cache, change| put(&mut cache.stored_hosts, change),
+        put: put_host_record,
         is_needed: |_| true,
     },
     watched("IngressClass", "/apis/networking.k8s.io/v1/ingressclasses", |cache, change| {
         put(&mut cache.ingress_classes, change)
     }),
-    watched("Ingress", "/apis/networking.k8s.io/v1/ingresses", |cache, change| put(&mut cache.ingresses, change)),
+    watched("Ingress", "/apis/networking.k8s.io/v1/ingresses", put_ingress),
     watched("GatewayClass", "/apis/gateway.networking.k8s.io/v1/gatewayclasses", |cache, change| {
         put(&mut cache.gateway_classes, change)
     }),
@@ -78,21 +79,21 @@ pub const WATCHED_KINDS: [WatchedKind; 18] = [
     watched("ReferenceGrant", "/apis/gateway.networking.k8s.io/v1beta1/referencegrants", |cache, change| {
         put(&mut cache.grants, change)
     }),
-    watched("Namespace", "/api/v1/namespaces", |cache, change| put(&mut cache.namespaces, change)),
-    watched("Service", "/api/v1/services", |cache, change| put(&mut cache.services, change)),
+    watched("Namespace", "/api/v1/namespaces", put_namespace),
+    watched("Service", "/api/v1/services", |cache, change| put_referenced(&mut cache.services, change, put)),
     WatchedKind {
         kind: "ConfigMap",
         source: ListWatch {
             filter: |config_map| config_map["data"]["ca.crt"].is_string(),
             ..ListWatch::all("/api/v1/configmaps")
         },
-        put: |cache, change| put(&mut cache.ca_config_maps, change),
+        put: |cache, change| put_referenced(&mut cache.ca_config_maps, change, put),
         is_needed: refers_to_config_maps,
     },
     WatchedKind {
         kind: "Secret",
         source: ListWatch { field_selector: "type=kubernetes.io/tls", ..ListWatch::all("/api/v1/secrets") },
-        put: |cache, change| put_certificates(&mut cache.certificates, change),
+        put: |cache, change| put_referenced(&mut cache.certificates, change, put_certificates),
         is_needed: |_| true,
     },
     WatchedKind {
@@ -102,7 +103,7 @@ pub const WATCHED_KINDS: [WatchedKind; 18] = [
             filter: secrets::is_usable,
             ..ListWatch::all("/api/v1/secrets")
         },
-        put: |cache, change| put(&mut cache.secrets, change),
+        put: |cache, change| put_referenced(&mut cache.secrets, change, put),
         is_needed: annotations_refer_to_secrets,
     },
 ];

@@ -4,7 +4,7 @@
 //! chooses neither name nor selector, and cannot set the annotation that shares another Service's address. The target
 //! ports record which of the pods' ports belong to the Gateway, so all replicas agree on them.
 
-use crate::plan::cache::{NamespacedName, ObjectCache, Settings, in_namespace};
+use crate::plan::cache::{NamespacedName, ObjectCache, Settings};
 use crate::plan::gateway::address::MODE_ANNOTATION;
 use crate::plan::gateway::infrastructure::{CopiedMetadata, configures_load_balancer};
 use crate::plan::gateway_api::Gateway;
@@ -148,7 +148,7 @@ impl<'a> ServicePlanner<'a> {
         let mut used_ports: BTreeSet<u16> = settings.listen_ports.iter().copied().collect();
         let mut claimed = used_ports.clone();
         let mut contested = BTreeSet::new();
-        for (name, service) in namespace.into_iter().flat_map(|namespace| in_namespace(&cache.services, namespace)) {
+        for (name, service) in namespace.into_iter().flat_map(|namespace| cache.services.in_namespace(namespace)) {
             let local_ports = forwarded_ports(service);
             used_ports.extend(local_ports.values());
             if let Some((gateway, uid)) = gateway_of(name, service) {

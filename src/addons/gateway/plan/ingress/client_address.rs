@@ -1,6 +1,6 @@
 //! Finds a Service that would hide the clients' addresses from this proxy.
 
-use crate::plan::cache::{NamespacedName, ObjectCache, Settings, in_namespace};
+use crate::plan::cache::{NamespacedName, ObjectCache, Settings};
 use k8s_openapi::api::core::v1::Service;
 use std::collections::BTreeMap;
 
@@ -17,7 +17,9 @@ pub(super) fn hiding_service<'a>(cache: &'a ObjectCache, settings: &Settings) ->
     };
     let may_select_proxy = |service: &Service| !selector(service).into_iter().flatten().any(contradicts);
 
-    in_namespace(&cache.services, &own.namespace)
+    cache
+        .services
+        .in_namespace(&own.namespace)
         .find(|(_, service)| masquerades(service) && may_select_proxy(service))
         .map(|(name, _)| name)
 }

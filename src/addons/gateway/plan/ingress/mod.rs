@@ -22,7 +22,7 @@ use crate::plan::ingress::hosts::{HostSettings, rule_host, rules};
 use crate::plan::ingress::options::Options;
 use crate::plan::ingress::planner::Planner;
 use crate::plan::ownership::HostOwners;
-use crate::plan::status::{self, Address};
+use crate::plan::status::Address;
 use crate::plan::table::TableBuilder;
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -85,8 +85,7 @@ pub fn plan(cache: &ObjectCache, settings: &Settings, owners: &HostOwners, draft
 
     let host_namespaces = namespaces_by_host(&served);
     let claimed_hosts = namespaces_by_host(&claimed);
-    let service = settings.service.as_ref().and_then(|service| cache.services.get(service));
-    let addresses = service.into_iter().flat_map(|service| status::addresses(service));
+    let addresses = cache.shared_addresses(settings).into_iter();
     let addresses: Vec<IpAddr> =
         addresses.filter_map(|address| if let Address::Ip(ip) = address { ip.parse().ok() } else { None }).collect();
     let has_system_cas = settings.has_system_cas;

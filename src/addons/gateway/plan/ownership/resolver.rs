@@ -83,7 +83,7 @@ pub struct Resolver<'a> {
 impl<'a> Resolver<'a> {
     pub fn new(cache: &'a ObjectCache, settings: &Settings) -> Self {
         let mut assignments = Vec::new();
-        for namespace in cache.namespaces.keys().map(|key| key.name.as_str()) {
+        for namespace in cache.special_namespaces() {
             assignments.extend(assigned_hosts(cache, namespace).into_iter().map(|host| (host, namespace)));
         }
 

@@ -51,7 +51,7 @@ fn plan_objects(objects: &[Value]) -> Plan {
             data.into_iter().map(|(key, value)| (key.to_owned(), json!(STANDARD.encode(value)))).collect();
         for namespace in ["default", "shop"] {
             let secret = serde_json::from_value(json!({ "metadata": {}, "data": data })).unwrap();
-            cache.secrets.insert(NamespacedName::new(namespace, name), Arc::new(secret));
+            cache.secrets.objects_mut().insert(NamespacedName::new(namespace, name), Arc::new(secret));
         }
     }
 
