@@ -45,8 +45,7 @@ impl AdmissionPlugin for Escalation {
             let role = review.object.at("roleRef");
             let plural = if role.text("kind") == "Role" { "roles" } else { "clusterroles" };
             let role_ref = RoleRef::deserialize(role).unwrap_or_default();
-            let role_rules = self.0.role(review.context.view, &role_ref, namespace);
-            (role_rules.map(|rules| rules.to_vec()), "bind", plural, role.text("name"))
+            (self.0.role(review.context.view, &role_ref, namespace), "bind", plural, role.text("name"))
         } else {
             (Some(rules(review.object)), "escalate", info.plural, name)
         };
@@ -104,7 +103,7 @@ fn privileged_routes(rules: &[Rule]) -> impl Iterator<Item = Attributes> {
 }
 
 /// The rules that a role grants. An aggregated role may come to grant anything.
-fn rules(role: &Value) -> Vec<Rule> {
+fn rules(role: &Value) -> Arc<[Rule]> {
     let everything = json!([
         { "apiGroups": ["*"], "resources": ["*"], "verbs": ["*"] }, { "nonResourceURLs": ["*"], "verbs": ["*"] },
     ]);

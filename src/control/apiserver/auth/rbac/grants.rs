@@ -1,184 +1,188 @@
-//! An index from subjects to their rules, built from all roles and bindings.
+//! An index from subjects to their rules.
 
 use super::Rule;
+use super::cluster_roles::ClusterRoles;
 use crate::auth::UserInfo;
+use crate::derived::{Difference, Index, PersistentMap, edit_nested};
 use k8s_openapi::api::rbac::v1 as rbac;
-use raftsman_apimachinery::selector::Selector;
-use raftsman_decode::{FromJson, decoded};
-use raftsman_state::{Object, Resource, View};
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Arc, LazyLock};
+use raftsman_decode::decoded;
+use raftsman_state::Object;
+use std::sync::Arc;
 
-/// The resources that grants depend on. Checked for changes on each request.
-static KINDS: LazyLock<[Resource; 4]> =
-    LazyLock::new(|| ["clusterroles", "clusterrolebindings", "roles", "rolebindings"].map(resource));
+/// The resources that grants depend on.
+pub(super) const RESOURCES: [&str; 4] = [CLUSTER_ROLES, CLUSTER_ROLE_BINDINGS, ROLES, ROLE_BINDINGS];
 
-fn resource(plural: &str) -> Resource {
-    Resource::new("rbac.authorization.k8s.io", plural)
-}
+const CLUSTER_ROLES: &str = "rbac.authorization.k8s.io/clusterroles";
+const CLUSTER_ROLE_BINDINGS: &str = "rbac.authorization.k8s.io/clusterrolebindings";
+const ROLES: &str = "rbac.authorization.k8s.io/roles";
+const ROLE_BINDINGS: &str = "rbac.authorization.k8s.io/rolebindings";
 
-/// Identifies the version of the roles and bindings in a view.
-pub(super) fn stamp(view: &View) -> [u64; 5] {
-    let [a, b, c, d] = KINDS.each_ref().map(|kind| view.table(kind).map_or(0, raftsman_state::Table::newest_revision));
-    [view.epoch(), a, b, c, d]
-}
-
-/// The rules that a binding grants to one subject.
+/// How a binding and one of its subjects are named in messages.
 pub(super) struct Grant {
-    pub(super) rules: Arc<[Rule]>,
-    /// Binding and role, for messages. Shared by all subjects of the binding: names of both can be very long.
+    /// Binding and role. Shared by all subjects of the binding: names of both can be very long.
     pub(super) binding: Arc<str>,
     pub(super) subject: String,
 }
 
-#[derive(Default)]
-struct BySubject {
-    /// Includes service accounts, by their user names.
-    users: HashMap<String, Vec<Grant>>,
-    groups: HashMap<String, Vec<Grant>>,
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum RoleName {
+    Cluster(Arc<str>),
+    /// In the binding's namespace.
+    Namespaced(Arc<str>),
 }
 
+impl From<&rbac::RoleRef> for RoleName {
+    fn from(role: &rbac::RoleRef) -> Self {
+        let name = role.name.as_str().into();
+        if role.kind == "Role" { Self::Namespaced(name) } else { Self::Cluster(name) }
+    }
+}
+
+/// A subject's grants by role, and then by the binding's name. A request searches a role's rules once, however many
+/// bindings lead to it.
+type ByRole = PersistentMap<RoleName, PersistentMap<Arc<str>, Grant>>;
+
+/// By the binding's namespace, which is empty for a ClusterRoleBinding, and then by the subject's name.
+type BySubject = PersistentMap<Arc<str>, PersistentMap<String, ByRole>>;
+
+type RulesByName = PersistentMap<Arc<str>, Arc<[Rule]>>;
+
+/// Bindings refer to roles by name, so a change to a role touches none of them.
+#[derive(Clone, Default)]
 pub(super) struct Grants {
-    pub(super) stamp: [u64; 5],
-    /// Rules of cluster roles by name, and of roles by namespace and name.
-    cluster_roles: BTreeMap<String, Arc<[Rule]>>,
-    namespaced_roles: BTreeMap<(String, String), Arc<[Rule]>>,
-    cluster_wide: BySubject,
-    by_namespace: HashMap<String, BySubject>,
+    cluster_roles: ClusterRoles,
+    /// By namespace and name.
+    roles: PersistentMap<Arc<str>, RulesByName>,
+    /// Includes service accounts, by their user names.
+    users: BySubject,
+    groups: BySubject,
 }
 
-fn list_typed<T: FromJson>(view: &View, plural: &str) -> impl Iterator<Item = (Arc<Object>, T)> {
-    let objects: Vec<Arc<Object>> = view.list(&resource(plural), None).cloned().collect();
-    objects.into_iter().filter_map(|object| {
-        let typed = decoded(&object.json()).ok()?;
-        Some((object, typed))
-    })
-}
-
-impl BySubject {
-    /// The grants of a subject named by a binding in this namespace.
-    fn entry(&mut self, subject: &rbac::Subject, namespace: &str) -> &mut Vec<Grant> {
-        match subject.kind.as_str() {
-            "Group" => self.groups.entry(subject.name.clone()).or_default(),
-            "ServiceAccount" => {
-                let namespace = subject.namespace.as_deref().filter(|given| !given.is_empty()).unwrap_or(namespace);
-                self.users.entry(UserInfo::service_account(namespace, &subject.name).name).or_default()
+impl Index for Grants {
+    fn apply(&mut self, differences: &[Difference<'_>]) {
+        let mut cluster_roles = Vec::new();
+        for difference in differences {
+            match difference.key.resource.as_str() {
+                CLUSTER_ROLES => cluster_roles.push(difference),
+                ROLES => self.apply_role(difference),
+                _ => self.apply_binding(difference),
             }
-            _ => self.users.entry(subject.name.clone()).or_default(),
         }
+
+        self.cluster_roles.apply(&cluster_roles);
     }
 }
 
 impl Grants {
-    pub(super) fn build(view: &View, stamp: [u64; 5]) -> Self {
-        let roles = ClusterRoles(list_typed(view, "clusterroles").map(|(_, role)| named(role)).collect());
-        let cluster_roles = roles.0.keys().map(|name| (name.clone(), roles.rules(name))).collect();
-        let namespaced_roles: BTreeMap<(String, String), Arc<[Rule]>> = list_typed::<rbac::Role>(view, "roles")
-            .map(|(object, role)| {
-                let key = (object.key.namespace().to_owned(), object.key.name().to_owned());
-                (key, role.rules.unwrap_or_default().into_iter().map(Rule::from).collect())
-            })
-            .collect();
+    fn apply_role(&mut self, Difference { key, new, .. }: &Difference<'_>) {
+        let role = new.and_then(|object| decoded::<rbac::Role>(&object.json()).ok());
+        let rules = role.map(|role| role.rules.into_iter().flatten().map(Rule::from).collect());
 
-        let mut grants = Self {
-            stamp,
-            cluster_roles,
-            namespaced_roles,
-            cluster_wide: BySubject::default(),
-            by_namespace: HashMap::new(),
+        edit_nested(&mut self.roles, key.object.namespace.clone(), |roles| match rules {
+            Some(rules) => roles.insert_mut(key.object.name.clone(), rules),
+            None => _ = roles.remove_mut(key.name()),
+        });
+    }
+
+    fn apply_binding(&mut self, Difference { key, old, new }: &Difference<'_>) {
+        let namespace = &key.object.namespace;
+
+        if let Some(Binding { role, subjects, .. }) = old.and_then(|object| Binding::decode(object)) {
+            for subject in &subjects {
+                self.edit_grants(namespace, subject, &role, |grants| _ = grants.remove_mut(key.name()));
+            }
+        }
+
+        if let Some(Binding { role, subjects, description }) = new.and_then(|object| Binding::decode(object)) {
+            // In reverse, so that the first mention of a subject stays.
+            for subject in subjects.iter().rev() {
+                let grant = Grant { binding: description.clone(), subject: describe(subject) };
+                self.edit_grants(namespace, subject, &role, |grants| grants.insert_mut(key.object.name.clone(), grant));
+            }
+        }
+    }
+
+    /// Edits the grants of a role to a subject that is named by a binding in this namespace.
+    fn edit_grants(
+        &mut self,
+        namespace: &Arc<str>,
+        subject: &rbac::Subject,
+        role: &RoleName,
+        edit: impl FnOnce(&mut PersistentMap<Arc<str>, Grant>),
+    ) {
+        let (by_subject, name) = match subject.kind.as_str() {
+            "Group" => (&mut self.groups, subject.name.clone()),
+            "ServiceAccount" => {
+                let namespace = subject.namespace.as_deref().filter(|given| !given.is_empty()).unwrap_or(namespace);
+                (&mut self.users, UserInfo::service_account(namespace, &subject.name).name)
+            }
+            _ => (&mut self.users, subject.name.clone()),
         };
 
-        for (object, binding) in list_typed::<rbac::ClusterRoleBinding>(view, "clusterrolebindings") {
-            let Some(rules) = grants.role(&binding.role_ref, "") else { continue };
-            let binding_name = format!("ClusterRoleBinding {:?}", object.key.name());
-            bind(&mut grants.cluster_wide, &rules, &binding_name, &binding.role_ref, binding.subjects, "");
-        }
-
-        for (object, binding) in list_typed::<rbac::RoleBinding>(view, "rolebindings") {
-            let namespace = object.key.namespace();
-            let Some(rules) = grants.role(&binding.role_ref, namespace) else { continue };
-            let binding_name = format!("RoleBinding \"{}/{namespace}\"", object.key.name());
-            let by_namespace = grants.by_namespace.entry(namespace.to_owned()).or_default();
-            bind(by_namespace, &rules, &binding_name, &binding.role_ref, binding.subjects, namespace);
-        }
-
-        grants
+        edit_nested(by_subject, namespace.clone(), |subjects| {
+            edit_nested(subjects, name, |roles| edit_nested(roles, role.clone(), edit));
+        });
     }
 
     /// The rules of the role that a binding in this namespace names.
-    pub(super) fn role(&self, role: &rbac::RoleRef, namespace: &str) -> Option<Arc<[Rule]>> {
-        match role.kind.as_str() {
-            "Role" => self.namespaced_roles.get(&(namespace.to_owned(), role.name.clone())).cloned(),
-            _ => self.cluster_roles.get(&role.name).cloned(),
+    pub(super) fn role(&self, role: &rbac::RoleRef, namespace: &str) -> Option<&Arc<[Rule]>> {
+        self.rules(&role.into(), namespace)
+    }
+
+    fn rules(&self, role: &RoleName, namespace: &str) -> Option<&Arc<[Rule]>> {
+        match role {
+            RoleName::Cluster(name) => self.cluster_roles.rules(name),
+            RoleName::Namespaced(name) => self.roles.get(namespace)?.get(name),
         }
     }
 
-    /// A user's cluster-wide grants and those in this namespace.
-    pub(super) fn for_user<'a>(&'a self, user: &'a UserInfo, namespace: &str) -> impl Iterator<Item = &'a Grant> {
-        let scopes = std::iter::once(&self.cluster_wide).chain(self.by_namespace.get(namespace));
-        let grants = scopes.flat_map(move |scope| {
-            let groups = user.groups.iter().filter_map(move |group| scope.groups.get(group.as_str()));
-            scope.users.get(user.name.as_str()).into_iter().chain(groups)
-        });
-        grants.flatten()
+    /// A user's cluster-wide roles and those in this namespace: the rules of each, and a binding that grants them.
+    pub(super) fn for_user<'a>(
+        &'a self,
+        user: &'a UserInfo,
+        namespace: &'a str,
+    ) -> impl Iterator<Item = (&'a Arc<[Rule]>, &'a Grant)> {
+        let scopes = std::iter::once("").chain(Some(namespace).filter(|namespace| !namespace.is_empty()));
+
+        scopes.flat_map(move |scope| {
+            let own = self.users.get(scope).and_then(|users| users.get(user.name.as_str()));
+            let groups = self.groups.get(scope);
+            let of_groups = user.groups.iter().filter_map(move |group| groups?.get(group.as_str()));
+
+            let roles = own.into_iter().chain(of_groups).flatten();
+            roles.filter_map(move |(role, grants)| Some((self.rules(role, scope)?, grants.first()?.1)))
+        })
     }
 }
 
-fn bind(
-    scope: &mut BySubject,
-    rules: &Arc<[Rule]>,
-    binding_name: &str,
-    role: &rbac::RoleRef,
-    subjects: Option<Vec<rbac::Subject>>,
-    namespace: &str,
-) {
-    let binding: Arc<str> = format!("{binding_name} of {} {:?}", role.kind, role.name).into();
-    for subject in subjects.unwrap_or_default() {
-        let subject_name = match (&subject.namespace, subject.kind.as_str()) {
-            (Some(namespace), "ServiceAccount") => format!("{}/{namespace}", subject.name),
-            _ => subject.name.clone(),
+/// A RoleBinding or ClusterRoleBinding.
+struct Binding {
+    role: RoleName,
+    subjects: Vec<rbac::Subject>,
+    description: Arc<str>,
+}
+
+impl Binding {
+    fn decode(object: &Object) -> Option<Self> {
+        let name = object.key.name();
+        let (role, subjects, binding) = if object.key.resource.as_str() == CLUSTER_ROLE_BINDINGS {
+            let binding: rbac::ClusterRoleBinding = decoded(&object.json()).ok()?;
+            (binding.role_ref, binding.subjects, format!("ClusterRoleBinding {name:?}"))
+        } else {
+            let binding: rbac::RoleBinding = decoded(&object.json()).ok()?;
+            (binding.role_ref, binding.subjects, format!("RoleBinding \"{name}/{}\"", object.key.namespace()))
         };
 
-        let grants = scope.entry(&subject, namespace);
-        // A subject that is listed many times would have its rules searched as often, in every request.
-        if !grants.last().is_some_and(|last| Arc::ptr_eq(&last.rules, rules)) {
-            let subject = format!("{} {subject_name:?}", subject.kind);
-            grants.push(Grant { rules: rules.clone(), binding: binding.clone(), subject });
-        }
+        let description = format!("{binding} of {} {:?}", role.kind, role.name).into();
+        Some(Self { role: RoleName::from(&role), subjects: subjects.unwrap_or_default(), description })
     }
 }
 
-fn named(role: rbac::ClusterRole) -> (String, rbac::ClusterRole) {
-    (role.metadata.name.clone().unwrap_or_default(), role)
-}
+fn describe(subject: &rbac::Subject) -> String {
+    let name = match (&subject.namespace, subject.kind.as_str()) {
+        (Some(namespace), "ServiceAccount") => format!("{}/{namespace}", subject.name),
+        _ => subject.name.clone(),
+    };
 
-struct ClusterRoles(BTreeMap<String, rbac::ClusterRole>);
-
-impl ClusterRoles {
-    /// A role's own rules and those of all roles that it aggregates, each role once.
-    fn rules(&self, name: &str) -> Arc<[Rule]> {
-        let mut seen = BTreeSet::new();
-        let mut rules = Vec::new();
-        self.collect(name, &mut seen, &mut rules);
-        rules.into()
-    }
-
-    fn collect<'a>(&'a self, name: &'a str, seen: &mut BTreeSet<&'a str>, rules: &mut Vec<Rule>) {
-        let Some(role) = self.0.get(name).filter(|_| seen.insert(name)) else { return };
-        for rule in role.rules.iter().flatten().cloned().map(Rule::from) {
-            if !rules.contains(&rule) {
-                rules.push(rule);
-            }
-        }
-
-        let selectors = role.aggregation_rule.iter().flat_map(|rule| rule.cluster_role_selectors.iter().flatten());
-        for selector in selectors.filter_map(|selector| Selector::from_label_selector(selector).ok()) {
-            for (other_name, other_role) in &self.0 {
-                let labels = other_role.metadata.labels.as_ref();
-                if selector.matches(|key| labels.and_then(|labels| labels.get(key)).map(String::as_str)) {
-                    self.collect(other_name, seen, rules);
-                }
-            }
-        }
-    }
+    format!("{} {name:?}", subject.kind)
 }

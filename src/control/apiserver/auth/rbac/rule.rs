@@ -8,7 +8,7 @@ use serde::Serialize;
 use std::fmt;
 
 /// The verbs allowed on some resources or non-resource URLs.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Rule {
     pub(crate) verbs: Vec<String>,

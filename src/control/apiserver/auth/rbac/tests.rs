@@ -2,6 +2,8 @@
 
 use super::{Rbac, Rule, uncovered};
 use crate::auth::{Attributes, Authorizer as _, Decision, UserInfo};
+use crate::derived::testing::{Stored, any_name, assert_agrees_with_rebuild};
+use k8s_openapi::api::rbac::v1::RoleRef;
 use raftsman_state::{Body, Key, Meta, Op, Resource, State, Txn};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
@@ -204,4 +206,51 @@ fn a_subject_that_is_bound_many_times_has_the_rules_once() {
     );
 
     assert_eq!(rbac.rules(&state.view(), &UserInfo::new("jane", ["people".to_owned()]), "a").len(), 1);
+}
+
+fn any_rbac_object(rng: &mut StdRng) -> Stored {
+    let rules = json!([{ "verbs": [any_name(rng)], "apiGroups": [""], "resources": [any_name(rng)] }]);
+    let binding = |rng: &mut StdRng, role_kind: &str| {
+        let subjects = [(); 2].map(|()| {
+            let kind = ["User", "Group", "ServiceAccount"][rng.random_range(0..3)];
+            json!({ "kind": kind, "name": any_name(rng) })
+        });
+        json!({ "roleRef": { "kind": role_kind, "name": any_name(rng) }, "subjects": subjects })
+    };
+
+    let namespace = ["a", "b"][rng.random_range(0..2)];
+    let (plural, namespace, object) = match rng.random_range(0..7) {
+        0 => ("roles", namespace, json!({ "rules": rules })),
+        1 => ("rolebindings", namespace, binding(rng, "Role")),
+        2 => ("rolebindings", namespace, binding(rng, "ClusterRole")),
+        3 => ("clusterrolebindings", "", binding(rng, "ClusterRole")),
+        _ => {
+            let mut role = json!({ "metadata": { "labels": { "to": any_name(rng) } }, "rules": rules });
+            if rng.random_bool(0.6) {
+                role["aggregationRule"] =
+                    json!({ "clusterRoleSelectors": [{ "matchLabels": { "to": any_name(rng) } }] });
+            }
+            ("clusterroles", "", role)
+        }
+    };
+
+    Stored::new(&format!("rbac.authorization.k8s.io/{plural}"), namespace, any_name(rng), object)
+}
+
+#[test]
+fn grants_agree_with_a_rebuild() {
+    let users = [UserInfo::new("a", ["b".to_owned()]), UserInfo::named("c"), UserInfo::service_account("a", "a")];
+
+    assert_agrees_with_rebuild(Arc::<Rbac>::default, any_rbac_object, |rbac, view| {
+        let of_users = ["", "a", "b"].map(|namespace| {
+            let request = attributes("a", "a", namespace, "");
+            users.each_ref().map(|user| (rbac.rules(view, user, namespace), rbac.decide(view, user, &request)))
+        });
+        let of_cluster_roles = ["a", "b", "c"].map(|name| {
+            let role = RoleRef { kind: "ClusterRole".to_owned(), name: name.to_owned(), ..RoleRef::default() };
+            rbac.role(view, &role, "")
+        });
+
+        (of_users, of_cluster_roles)
+    });
 }
