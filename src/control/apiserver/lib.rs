@@ -21,11 +21,8 @@ pub mod fuzzing;
 mod http;
 mod kinds;
 mod read;
-mod revision_cache;
 mod shares;
 mod stream;
-#[cfg(test)]
-mod tests;
 mod usage;
 pub mod webhook_client;
 pub mod write;

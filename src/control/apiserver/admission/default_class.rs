@@ -2,17 +2,14 @@
 //!
 //! Mirrors Kubernetes' `pkg/volume/util/storageclass.go`.
 
-use crate::revision_cache::RevisionCache;
+use crate::derived::{ByName, Derived};
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::At;
 use raftsman_state::View;
 use serde_json::Value;
 
-pub(super) struct DefaultClass {
-    defaults: RevisionCache<Class>,
-    /// Each of these marks a class as default.
-    annotations: &'static [&'static str],
-}
+/// Holds the classes that are marked as default.
+pub(super) struct DefaultClass(Derived<ByName<Class>>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Class {
@@ -21,15 +18,14 @@ struct Class {
 }
 
 impl DefaultClass {
+    /// Each of `annotations` marks a class as default.
     pub fn new(resource: &'static str, annotations: &'static [&'static str]) -> Self {
-        Self { defaults: RevisionCache::new(resource), annotations }
+        Self(Derived::by_name(resource, move |_, class| parse_default_class(class, annotations)))
     }
 
     /// The class marked as default, or the newest if there are several.
     pub fn name(&self, view: &View) -> Option<String> {
-        let defaults =
-            self.defaults.get(view, |_, class| parse_default_class(class, self.annotations).into_iter().collect());
-        newest(&defaults).map(|class| class.name.clone())
+        newest(self.0.at(view).values()).map(|class| class.name.clone())
     }
 }
 
@@ -39,8 +35,8 @@ fn parse_default_class(class: &Value, annotations: &[&str]) -> Option<Class> {
     marked.then(|| Class { created: text("metadata.creationTimestamp"), name: text("metadata.name") })
 }
 
-fn newest(classes: &[Class]) -> Option<&Class> {
-    classes.iter().min_by(|a, b| b.created.cmp(&a.created).then_with(|| a.name.cmp(&b.name)))
+fn newest<'a>(classes: impl IntoIterator<Item = &'a Class>) -> Option<&'a Class> {
+    classes.into_iter().min_by(|a, b| b.created.cmp(&a.created).then_with(|| a.name.cmp(&b.name)))
 }
 
 #[cfg(test)]

@@ -3,19 +3,19 @@
 //! Mirrors Kubernetes' `plugin/pkg/admission/priority/admission.go`.
 
 use super::{AdmissionContext, AdmissionPlugin, Operation};
-use crate::revision_cache::RevisionCache;
+use crate::derived::{ByName, Derived};
 use crate::webhook_client::PlanError;
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::{At, set, set_default};
 use raftsman_state::{Key, Resource, View};
 use serde_json::Value;
 
-/// Caches the classes marked `globalDefault`. If there are several, the lowest value wins.
-pub(super) struct Priority(RevisionCache<Class>);
+/// Holds the classes marked `globalDefault`. If there are several, the lowest value wins.
+pub(super) struct Priority(Derived<ByName<Class>>);
 
 impl Default for Priority {
     fn default() -> Self {
-        Self(RevisionCache::new(RESOURCE))
+        Self(Derived::by_name(RESOURCE, |_, class| parse_class(class).filter(|_| class.flag("globalDefault"))))
     }
 }
 
@@ -59,10 +59,8 @@ impl AdmissionPlugin for Priority {
         let forbidden = |reason: &str| Err(Status::forbidden("", "pods", &review.target.name, reason).into());
         let class_name = review.object.text("spec.priorityClassName");
         let class = if class_name.is_empty() {
-            let defaults = self.0.get(review.context.view, |_, class| {
-                parse_class(class).filter(|_| class.flag("globalDefault")).into_iter().collect()
-            });
-            defaults.iter().min_by_key(|class| class.value).cloned().unwrap_or_else(Class::fallback)
+            let defaults = self.0.at(review.context.view);
+            defaults.values().min_by_key(|class| class.value).cloned().unwrap_or_else(Class::fallback)
         } else {
             match find_class(review.context.view, class_name) {
                 Some(class) => class,

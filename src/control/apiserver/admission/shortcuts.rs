@@ -2,11 +2,11 @@
 //! and status updates with an abridged spec.
 
 use super::quota::MARKER_RESOURCE;
-use crate::revision_cache::RevisionCache;
+use crate::derived::{ByName, Derived};
 use crate::write::Target;
 use raftsman_apimachinery::value::At;
 use raftsman_resources::kind::Subresource;
-use raftsman_state::{Key, Object, Resource, Table, View};
+use raftsman_state::{Key, Resource, Table, View};
 use serde_json::Value;
 use std::sync::LazyLock;
 
@@ -48,7 +48,7 @@ struct Rule {
 }
 
 impl Rule {
-    fn parse_all(_: &Object, config: &Value) -> Vec<Self> {
+    fn parse_all(config: &Value) -> Vec<Self> {
         let strings = |list: &[Value]| list.iter().filter_map(Value::as_str).map(str::to_owned).collect::<Vec<_>>();
         let of_webhooks = config.list("webhooks").iter().flat_map(|webhook| webhook.list("rules"));
         let rules = of_webhooks.chain(config.list("spec.matchConstraints.resourceRules"));
@@ -73,7 +73,7 @@ impl Rule {
 }
 
 /// The rules of all webhooks and admission policies. These can read any field of an object.
-pub(super) struct DynamicRules([RevisionCache<Rule>; 4]);
+pub(super) struct DynamicRules([Derived<ByName<Vec<Rule>>>; 4]);
 
 impl Default for DynamicRules {
     fn default() -> Self {
@@ -83,14 +83,14 @@ impl Default for DynamicRules {
             "admissionregistration.k8s.io/mutatingadmissionpolicies",
             "admissionregistration.k8s.io/validatingadmissionpolicies",
         ];
-        Self(resources.map(RevisionCache::new))
+        Self(resources.map(|resource| Derived::by_name(resource, |_, config| Some(Rule::parse_all(config)))))
     }
 }
 
 impl DynamicRules {
     /// Whether a webhook or policy may see a write to the target. Operations, selectors and conditions are assumed to match.
     pub fn may_match(&self, view: &View, target: &Target) -> bool {
-        self.0.iter().any(|rules| rules.get(view, Rule::parse_all).iter().any(|rule| rule.may_match(target)))
+        self.0.iter().any(|rules| rules.at(view).values().flatten().any(|rule| rule.may_match(target)))
     }
 }
 

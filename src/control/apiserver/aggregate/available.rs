@@ -14,8 +14,7 @@ pub async fn check_api_services(api: &Api, nodes: &NodeClients) -> Vec<(Arc<Obje
     let view = api.store().view();
     let objects = view.list(&Resource::from(super::RESOURCE), None).cloned();
     let checks = objects.filter_map(|object| {
-        let json = serde_json::from_slice(&object.json()).ok()?;
-        let service = ApiService::parse(&object, &json).pop()?;
+        let service = ApiService::of(&object)?;
         Some(async move { (object, service.check(api, nodes).await) })
     });
     futures::future::join_all(checks).await

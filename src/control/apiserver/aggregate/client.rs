@@ -20,7 +20,7 @@ pub async fn read_group(
         let view = api.store().view();
         versions.iter().find_map(|version| {
             let object = view.get(&Key::new(&Resource::from(RESOURCE), "", &format!("{version}.{group}")))?;
-            ApiService::parse(object, &serde_json::from_slice(&object.json()).ok()?).pop()
+            ApiService::of(object)
         })?
     };
 

@@ -40,7 +40,7 @@ impl Aggregator {
     pub(crate) fn add_groups(&self, handler: &Handler, list: &mut Value) {
         let services = self.all(&handler.api.store().view());
         let Some(groups) = list.get_mut("groups").and_then(Value::as_array_mut) else { return };
-        for service in services.iter() {
+        for service in services.values() {
             let version = json!({
                 "groupVersion": format!("{}/{}", service.group, service.version), "version": service.version,
             });
@@ -70,7 +70,8 @@ impl Aggregator {
     /// not respond are marked stale.
     pub(crate) async fn add_discovery(&self, handler: &Handler, list: &mut Value) {
         let services = self.all(&handler.api.store().view());
-        let requests = services.iter().map(|service| async move { (service, self.resources(handler, service).await) });
+        let requests =
+            services.values().map(|service| async move { (service, self.resources(handler, service).await) });
         let responses = futures::future::join_all(requests).await;
         let Some(groups) = list.get_mut("items").and_then(Value::as_array_mut) else { return };
         for (service, resources) in responses {

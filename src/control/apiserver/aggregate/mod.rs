@@ -16,7 +16,7 @@ pub(crate) use proxy::RequestHead;
 pub use purge::purge_namespace;
 pub(crate) use service::ApiService;
 
-use crate::revision_cache::RevisionCache;
+use crate::derived::{ByName, Derived};
 use crate::usage;
 use parking_lot::Mutex;
 use raftsman_state::View;
@@ -29,29 +29,38 @@ const RESOURCE: &str = "apiregistration.k8s.io/apiservices";
 
 /// The registered APIServices and their discovery documents.
 pub(crate) struct Aggregator {
-    services: RevisionCache<ApiService>,
+    services: Derived<ByName<ApiService>>,
     /// The cached discovery document of each APIService, with the time it was fetched.
     discovered: Mutex<HashMap<String, (Instant, Arc<Value>)>>,
 }
 
 impl Default for Aggregator {
     fn default() -> Self {
-        Self { services: RevisionCache::new(RESOURCE), discovered: Mutex::default() }
+        let services = Derived::by_name(RESOURCE, |object, json| {
+            ApiService::parse(object, json).filter(|service| service.is_available || service.group != usage::GROUP)
+        });
+
+        Self { services, discovered: Mutex::default() }
     }
 }
 
 impl Aggregator {
     /// All aggregated APIServices, sorted by name. One for the built-in metrics API counts only while it is available.
-    pub(crate) fn all(&self, view: &View) -> Arc<Vec<ApiService>> {
-        self.services.get(view, |object, json| {
-            let mut services = ApiService::parse(object, json);
-            services.retain(|service| service.is_available || service.group != usage::GROUP);
-            services
-        })
+    pub(crate) fn all(&self, view: &View) -> Arc<ByName<ApiService>> {
+        self.services.at(view)
     }
 
     /// The APIService for a group and version; `None` if it is served locally or not at all.
     pub(crate) fn find(&self, view: &View, group: &str, version: &str) -> Option<ApiService> {
-        self.all(view).iter().find(|service| service.group == group && service.version == version).cloned()
+        find(&self.all(view), group, version).cloned()
     }
+}
+
+fn find<'a>(services: &'a ByName<ApiService>, group: &str, version: &str) -> Option<&'a ApiService> {
+    if services.is_empty() {
+        return None;
+    }
+
+    // A request's version may contain a dot, so the name alone is ambiguous.
+    services.get(&format!("{version}.{group}")).filter(|service| service.group == group)
 }

@@ -1,7 +1,8 @@
 //! The order of groups and versions in discovery. Clients resolve a name without a group, such as `networkpolicies`, to
 //! the first group that has it, so a CRD must not precede a built-in kind.
 
-use super::ApiService;
+use super::{ApiService, find};
+use crate::derived::ByName;
 use crate::usage;
 use raftsman_api::version::Priority;
 use raftsman_apimachinery::value::At as _;
@@ -40,11 +41,12 @@ pub fn local_group_priority(group: &str) -> i64 {
 const LOCAL_VERSION_PRIORITY: i64 = 100;
 
 /// Sorts the groups of either form of discovery, and the versions of each. `name_path` is where a group has its name.
-pub(super) fn sort_groups(groups: &mut [Value], name_path: &str, services: &[ApiService]) {
+pub(super) fn sort_groups(groups: &mut [Value], name_path: &str, services: &ByName<ApiService>) {
     groups.sort_by_cached_key(|group| {
         let name = group.text(name_path);
         let priorities = group.list("versions").iter().map(|version| {
-            find(services, name, version).map_or_else(|| local_group_priority(name), |service| service.group_priority)
+            find(services, name, version.text("version"))
+                .map_or_else(|| local_group_priority(name), |service| service.group_priority)
         });
 
         (Reverse(priorities.max()), name.to_owned())
@@ -55,14 +57,10 @@ pub(super) fn sort_groups(groups: &mut [Value], name_path: &str, services: &[Api
         let Some(versions) = group.get_mut("versions").and_then(Value::as_array_mut) else { continue };
 
         versions.sort_by_cached_key(|version| {
-            let service = find(services, &name, version);
+            let service = find(services, &name, version.text("version"));
             let priority = service.map_or(LOCAL_VERSION_PRIORITY, |service| service.version_priority);
 
             (Reverse(priority), Priority::from_version(version.text("version")))
         });
     }
-}
-
-fn find<'a>(services: &'a [ApiService], group: &str, version: &Value) -> Option<&'a ApiService> {
-    services.iter().find(|service| service.group == group && service.version == version.text("version"))
 }

@@ -89,7 +89,7 @@ pub async fn purge_namespace(api: &Api, nodes: &NodeClients, namespace: &str, ui
 /// The servers to ask. One that runs in the namespace itself has lost its pods by now and would never respond.
 fn services(view: &View, namespace: &str) -> Vec<ApiService> {
     let all = view.list(&Resource::from(RESOURCE), None);
-    all.filter_map(|object| ApiService::parse(object, &serde_json::from_slice(&object.json()).ok()?).pop())
+    all.filter_map(|object| ApiService::of(object))
         .filter(|service| service.namespace != namespace && !METRICS_GROUPS.contains(&service.group.as_str()))
         .collect()
 }

@@ -28,19 +28,24 @@ pub(crate) struct ApiService {
 }
 
 impl ApiService {
-    /// Returns nothing for an APIService without a Service: its group is served locally.
-    pub fn parse(object: &Object, json: &Value) -> Vec<Self> {
+    /// [`Self::parse`], once for each revision. Every group version of a CRD has an APIService, so there can be many.
+    pub fn of(object: &Object) -> Option<Self> {
+        object.summary(|json| Self::parse(object, &serde_json::from_slice(json).unwrap_or_default())).clone()
+    }
+
+    /// `None` for an APIService without a Service: its group is served locally.
+    pub fn parse(object: &Object, json: &Value) -> Option<Self> {
         let spec = json.at("spec");
         let service = spec.at("service");
         if service.is_null() {
-            return Vec::new();
+            return None;
         }
 
         let ca_bundle =
             (!spec.flag("insecureSkipTLSVerify")).then(|| STANDARD.decode(spec.text("caBundle")).unwrap_or_default());
         let is_available = meta::condition(json, "Available").is_some_and(|current| current.text("status") == "True");
 
-        vec![Self {
+        Some(Self {
             name: object.key.name().to_owned(),
             group: spec.text("group").to_owned(),
             version: spec.text("version").to_owned(),
@@ -51,6 +56,6 @@ impl ApiService {
             port: service.int("port").and_then(|port| u16::try_from(port).ok()).unwrap_or(443),
             ca_bundle,
             is_available,
-        }]
+        })
     }
 }

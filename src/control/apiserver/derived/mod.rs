@@ -4,12 +4,14 @@
 //! that differ, and applies them to a copy of the index. The result always describes the caller's own view, whether
 //! that is newer or older, so a change takes effect exactly as it would with a rebuild.
 
+mod by_name;
 mod differences;
 #[cfg(test)]
 pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use by_name::ByName;
 pub(crate) use differences::Difference;
 
 use crate::blocking::off_workers;

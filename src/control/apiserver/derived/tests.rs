@@ -65,6 +65,15 @@ fn index_has_the_objects_of_any_view() {
 }
 
 #[test]
+fn parsed_objects_agree_with_a_rebuild() {
+    assert_agrees_with_rebuild(
+        || Derived::by_name("things", |_, json| (json["value"] != "a").then(|| json.clone())),
+        |rng| Stored::new("things", "", any_name(rng), json!({ "value": any_name(rng) })),
+        |derived, view| derived.at(view).values().cloned().collect::<Vec<_>>(),
+    );
+}
+
+#[test]
 fn work_is_in_proportion_to_the_changes() {
     let derived = copies();
     let mut state = State::default();

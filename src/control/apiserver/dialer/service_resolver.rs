@@ -219,13 +219,13 @@ fn pick_endpoint(
     };
 
     let slices = view.list(&Resource::from("discovery.k8s.io/endpointslices"), Some(namespace));
+    let slices = slices.filter(|slice| slice.meta.label("kubernetes.io/service-name") == Some(name));
+
     let mut ready_endpoints = Vec::new();
     for slice in slices.filter_map(|object| serde_json::from_slice::<Value>(&object.json()).ok()) {
-        let owner =
-            slice.get("metadata").and_then(|meta| meta.get("labels")?.get("kubernetes.io/service-name")?.as_str());
         let number = slice.list("ports").iter().find(|candidate| candidate.text("name") == port_name);
         let number = number.and_then(|candidate| u16::try_from(candidate.int("port")?).ok());
-        let (Some(number), true) = (number, owner == Some(name)) else { continue };
+        let Some(number) = number else { continue };
 
         for endpoint in slice.list("endpoints") {
             let ready =

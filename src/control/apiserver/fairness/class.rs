@@ -37,7 +37,7 @@ pub(crate) struct FlowClass {
     pub(super) level_name: Arc<str>,
     pub(super) schema_uid: HeaderValue,
     pub(super) level_uid: HeaderValue,
-    pub(super) rules: Vec<Rule>,
+    pub(super) rules: Arc<[Rule]>,
     pub(super) distinguisher: Distinguisher,
     /// `None` for an exempt level, whose requests never wait.
     pub(super) level: Option<Arc<Level>>,
@@ -210,7 +210,7 @@ impl Default for FlowClass {
             level_name: Arc::default(),
             schema_uid: HeaderValue::from_static(""),
             level_uid: HeaderValue::from_static(""),
-            rules: Vec::new(),
+            rules: Arc::default(),
             distinguisher: Distinguisher::None,
             level: None,
             counts: Arc::default(),

@@ -8,6 +8,7 @@
 
 mod backoff;
 mod class;
+mod config;
 mod counts;
 mod demand;
 mod dispatcher;
@@ -28,31 +29,30 @@ pub(crate) use class::{FlowClass, Seat, StreamingSeat, too_many_requests};
 pub(crate) use matching::{RequestDigest, RequestTarget};
 pub(crate) use work::WorkEstimate;
 
+use crate::derived::Derived;
+use config::Config;
 use parking_lot::Mutex;
 use plan::Plan;
-use raftsman_api::flow_control::{FLOW_SCHEMAS, PRIORITY_LEVELS};
-use raftsman_state::{Resource, Table, View};
-use std::sync::{Arc, LazyLock};
+use raftsman_state::View;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How often priority levels' concurrency limits are adjusted to their demand.
 pub(crate) const ADJUSTMENT_INTERVAL: Duration = Duration::from_secs(10);
 
-static CONFIG_RESOURCES: LazyLock<[Resource; 2]> =
-    LazyLock::new(|| [FLOW_SCHEMAS, PRIORITY_LEVELS].map(Resource::from));
-
 /// Assigns the server's seats to requests.
 pub(crate) struct FlowController {
     seats: u32,
+    config: Derived<Config>,
     cached: Mutex<CachedPlan>,
 }
 
 #[derive(Default)]
 struct CachedPlan {
-    /// The revision of the newest view so far. Views of the same revision are identical.
-    revision: Option<u64>,
-    /// The newest revision of each of [`CONFIG_RESOURCES`] when the plan was built.
-    config_revisions: [u64; 2],
+    /// The revision of the newest view so far.
+    revision: u64,
+    /// What the plan was built from.
+    config: Option<Arc<Config>>,
     /// The compiled configuration.
     plan: Arc<Plan>,
 }
@@ -60,22 +60,24 @@ struct CachedPlan {
 impl FlowController {
     /// `seats` is the total for all priority levels.
     pub(crate) fn new(seats: usize) -> Self {
-        Self { seats: u32::try_from(seats).unwrap_or(u32::MAX), cached: Mutex::default() }
+        Self {
+            seats: u32::try_from(seats).unwrap_or(u32::MAX),
+            config: Derived::new(&config::RESOURCES, Config::default()),
+            cached: Mutex::default(),
+        }
     }
 
     fn plan(&self, view: &View) -> Arc<Plan> {
+        let config = self.config.at(view);
         let mut cached = self.cached.lock();
 
-        // An older view belongs to a request that started earlier.
-        if cached.revision.is_none_or(|seen| view.revision() > seen) {
-            let revisions =
-                CONFIG_RESOURCES.each_ref().map(|resource| view.table(resource).map_or(0, Table::newest_revision));
-            if cached.revision.is_none() || cached.config_revisions != revisions {
-                cached.plan = Arc::new(Plan::build(view, self.seats, &cached.plan));
-                cached.config_revisions = revisions;
-            }
-            cached.revision = Some(view.revision());
+        // Levels hold requests, so there is only one plan. An older view belongs to a request that started earlier.
+        let is_newer = view.revision() > cached.revision;
+        if cached.config.as_ref().is_none_or(|planned| is_newer && !Arc::ptr_eq(planned, &config)) {
+            cached.plan = Arc::new(Plan::build(&config, self.seats, &cached.plan));
+            cached.config = Some(config);
         }
+        cached.revision = cached.revision.max(view.revision());
 
         cached.plan.clone()
     }

@@ -2,28 +2,19 @@
 //!
 //! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/util/flowcontrol/apf_controller.go`.
 
-use super::class::{Distinguisher, FlowClass};
+use super::class::FlowClass;
+use super::config::{Config, Entry};
 use super::counts::FlowStats;
 use super::dispatcher::QueuingConfig;
 use super::level::Level;
-use super::matching::{RequestDigest, Rule};
+use super::matching::RequestDigest;
 use super::shares::{Limits, SeatTarget, Share, distribute, divide};
 use http::HeaderValue;
 use k8s_openapi::api::flowcontrol::v1 as flow;
-use raftsman_api::flow_control::{self, CATCH_ALL, EXEMPT, FLOW_SCHEMAS, PRIORITY_LEVELS};
-use raftsman_state::{Resource, View};
-use serde::de::DeserializeOwned;
-use serde_json::Value;
-use std::collections::BTreeMap;
+use raftsman_api::flow_control::CATCH_ALL;
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-
-struct NamedSpec<T> {
-    name: String,
-    /// Empty for a mandatory object that is not stored.
-    uid: String,
-    spec: T,
-}
 
 #[derive(Default)]
 pub(super) struct Plan {
@@ -39,26 +30,6 @@ pub(super) struct PlannedLevel {
     pub name: String,
     pub limits: Limits,
     pub level: Option<Arc<Level>>,
-}
-
-/// The stored objects of a resource, plus Kubernetes' mandatory ones if they are missing.
-fn specs<T: DeserializeOwned>(view: &View, resource: &str, mandatory: fn(&str) -> Option<Value>) -> Vec<NamedSpec<T>> {
-    let objects = view.list(&Resource::from(resource), None).filter_map(|object| {
-        let mut json: Value = serde_json::from_slice(&object.json()).ok()?;
-        let spec = serde_json::from_value(json["spec"].take()).ok()?;
-        Some(NamedSpec { name: object.key.name().to_owned(), uid: object.meta.uid.to_string(), spec })
-    });
-    let mut all: Vec<NamedSpec<T>> = objects.collect();
-
-    for name in [EXEMPT, CATCH_ALL] {
-        if !all.iter().any(|existing| existing.name == name)
-            && let Some(spec) = mandatory(name).and_then(|spec| serde_json::from_value(spec).ok())
-        {
-            all.push(NamedSpec { name: name.to_owned(), uid: String::new(), spec });
-        }
-    }
-
-    all
 }
 
 fn non_negative(number: Option<i32>) -> u32 {
@@ -91,50 +62,41 @@ fn queuing_config(spec: &flow::PriorityLevelConfigurationSpec) -> QueuingConfig 
 }
 
 impl Plan {
-    /// Builds the plan for a view. Levels that existed before keep their requests.
-    pub(super) fn build(view: &View, seats: u32, previous: &Self) -> Self {
-        let level_specs: Vec<NamedSpec<flow::PriorityLevelConfigurationSpec>> =
-            specs(view, PRIORITY_LEVELS, flow_control::mandatory_level);
-        let shares: Vec<Share> = level_specs.iter().map(|level| share(&level.spec)).collect();
+    /// Levels that existed before keep their requests, and classes their counts.
+    pub(super) fn build(config: &Config, seats: u32, previous: &Self) -> Self {
+        let shares: Vec<Share> = config.levels.values().map(|level| share(&level.spec)).collect();
 
-        let mut uids: BTreeMap<&str, &str> = BTreeMap::new();
         let mut levels = Vec::new();
-        for (NamedSpec { name, uid, spec }, limits) in level_specs.iter().zip(divide(seats, &shares)) {
-            uids.insert(name, uid);
+        for ((name, Entry { spec, .. }), limits) in config.levels.iter().zip(divide(seats, &shares)) {
             let level = (spec.type_ != "Exempt").then(|| {
                 let level = previous.level(name).unwrap_or_else(|| Arc::new(Level::new(name)));
                 level.configure(queuing_config(spec), limits);
                 level
             });
-            levels.push(PlannedLevel { name: name.clone(), limits, level });
+            levels.push(PlannedLevel { name: name.to_string(), limits, level });
         }
 
-        let mut schemas: Vec<NamedSpec<flow::FlowSchemaSpec>> =
-            specs(view, FLOW_SCHEMAS, flow_control::mandatory_schema);
-        schemas.retain(|schema| uids.contains_key(schema.spec.priority_level_configuration.name.as_str()));
-        schemas.sort_by(|a, b| {
-            let order =
-                |schema: &NamedSpec<flow::FlowSchemaSpec>| (schema.name == CATCH_ALL, schema.spec.matching_precedence);
-            order(a).cmp(&order(b)).then_with(|| a.name.cmp(&b.name))
-        });
+        // The sort is stable, so schemas of equal precedence stay ordered by name.
+        let mut schemas: Vec<_> = config.schemas.iter().collect();
+        schemas.sort_by_key(|(name, schema)| (&***name == CATCH_ALL, schema.spec.precedence));
+
+        let counts: HashMap<(&str, &str), &Arc<FlowStats>> =
+            previous.classes.iter().map(|class| ((&*class.name, &*class.level_name), &class.counts)).collect();
+        let header = |uid: &str| HeaderValue::from_str(uid).unwrap_or_else(|_| HeaderValue::from_static(""));
 
         let mut plan = Self { classes: Vec::new(), levels, quiescing: Vec::new() };
-        for NamedSpec { name, uid, spec } in schemas {
-            let level = spec.priority_level_configuration.name;
-            let header = |uid: &str| HeaderValue::from_str(uid).unwrap_or_else(|_| HeaderValue::from_static(""));
+        for (name, Entry { uid, spec }) in schemas {
+            let Some(level) = config.levels.get(&spec.level) else { continue };
+
             let class = FlowClass {
-                schema_uid: header(&uid),
-                level_uid: header(uids.get(level.as_str()).copied().unwrap_or_default()),
-                rules: spec.rules.unwrap_or_default().into_iter().map(Rule::from).collect(),
-                distinguisher: match spec.distinguisher_method.as_ref().map(|method| method.type_.as_str()) {
-                    Some("ByUser") => Distinguisher::User,
-                    Some("ByNamespace") => Distinguisher::Namespace,
-                    _ => Distinguisher::None,
-                },
-                level: plan.level(&level),
-                counts: previous.counts(&name, &level),
-                level_name: level.into(),
-                name: name.into(),
+                schema_uid: header(uid),
+                level_uid: header(&level.uid),
+                rules: spec.rules.clone(),
+                distinguisher: spec.distinguisher,
+                level: plan.level(&spec.level),
+                counts: counts.get(&(&**name, &*spec.level)).copied().cloned().unwrap_or_default(),
+                level_name: spec.level.clone(),
+                name: name.clone(),
             };
             plan.classes.push(Arc::new(class));
         }
@@ -150,11 +112,6 @@ impl Plan {
     fn level(&self, name: &str) -> Option<Arc<Level>> {
         let levels = self.levels.iter().filter_map(|level| level.level.as_ref()).chain(&self.quiescing);
         levels.into_iter().find(|level| *level.name == *name).cloned()
-    }
-
-    fn counts(&self, schema: &str, level: &str) -> Arc<FlowStats> {
-        let class = self.classes.iter().find(|class| &*class.name == schema && &*class.level_name == level);
-        class.map(|class| class.counts.clone()).unwrap_or_default()
     }
 
     pub(super) fn classify(&self, request: &RequestDigest<'_>) -> Option<&Arc<FlowClass>> {

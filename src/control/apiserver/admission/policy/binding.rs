@@ -19,10 +19,10 @@ pub(super) struct Binding {
 }
 
 impl Binding {
-    pub fn parse(object: &Object, json: &Value) -> Vec<Self> {
+    pub fn parse(object: &Object, json: &Value) -> Self {
         let spec = json.at("spec");
         let has = |action: &str| spec.list("validationActions").iter().any(|item| item.as_str() == Some(action));
-        vec![Self {
+        Self {
             name: object.key.name().to_owned(),
             policy: spec.text("policyName").to_owned(),
             params: spec.at("paramRef").clone(),
@@ -31,6 +31,6 @@ impl Binding {
             warns: has("Warn"),
             audits: has("Audit"),
             actions: spec.at("validationActions").clone(),
-        }]
+        }
     }
 }

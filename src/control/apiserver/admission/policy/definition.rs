@@ -64,7 +64,7 @@ impl Definition {
     }
 
     /// Parses and compiles a policy.
-    pub fn parse(object: &Object, json: &Value) -> Vec<Self> {
+    pub fn parse(object: &Object, json: &Value) -> Self {
         let spec = json.at("spec");
         let params = spec.at("paramKind");
         let with_params = !params.is_null();
@@ -107,7 +107,7 @@ impl Definition {
 
         let validations: Vec<Validation> = spec.list("validations").iter().filter_map(validation).collect();
         let mutations: Vec<Mutation> = spec.list("mutations").iter().filter_map(mutation).collect();
-        vec![Self {
+        Self {
             reinvoke_if_needed: spec.text("reinvocationPolicy") == "IfNeeded",
             is_broken: validations.len() + mutations.len()
                 < spec.list("validations").len() + spec.list("mutations").len(),
@@ -124,6 +124,6 @@ impl Definition {
             validations,
             mutations,
             annotations: spec.list("auditAnnotations").iter().filter_map(annotation).collect(),
-        }]
+        }
     }
 }

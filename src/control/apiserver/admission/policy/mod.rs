@@ -17,7 +17,7 @@ use super::webhook::is_exempt;
 use super::webhook::request::{CelVariables, conditions_hold, objects};
 use super::{AdmissionContext, AdmissionPlugin};
 use crate::audit;
-use crate::revision_cache::RevisionCache;
+use crate::derived::{ByName, Derived};
 use crate::webhook_client::PlanError;
 use crate::write::Effects;
 use binding::Binding;
@@ -31,27 +31,24 @@ use std::sync::Arc;
 
 /// Policies of one kind with their bindings.
 struct Policies {
-    definitions: RevisionCache<Definition>,
-    bindings: RevisionCache<Binding>,
+    definitions: Derived<ByName<Definition>>,
+    bindings: Derived<ByName<Binding>>,
 }
 
 /// One evaluation of a matching policy: there is one for each binding and parameter object.
-struct Invocation {
-    definition: usize,
-    binding: usize,
+struct Invocation<'a> {
+    definition: &'a Definition,
+    binding: &'a Binding,
     kind: Arc<dyn Strategy>,
     params: Value,
     /// Why the policy cannot be evaluated. Its failure policy is `Fail`.
     failure: Option<String>,
 }
 
-impl Invocation {
+impl Invocation<'_> {
     /// Evaluates the match conditions against the object in its current form. `None` if the policy is skipped.
-    fn check_conditions(
-        self,
-        review: &AdmissionContext<'_>,
-        definition: &Definition,
-    ) -> Result<Option<Self>, PlanError> {
+    fn check_conditions(self, review: &AdmissionContext<'_>) -> Result<Option<Self>, PlanError> {
+        let definition = self.definition;
         let failure = match conditions_hold(&definition.conditions, review, &self.kind, &self.params)? {
             Ok(false) => return Ok(None),
             Ok(true) if definition.has_broken_condition && definition.fail_open => return Ok(None),
@@ -69,32 +66,31 @@ impl Invocation {
 
 impl Policies {
     fn new(definitions: &'static str, bindings: &'static str) -> Self {
-        Self { definitions: RevisionCache::new(definitions), bindings: RevisionCache::new(bindings) }
+        Self {
+            definitions: Derived::by_name(definitions, |object, json| Some(Definition::parse(object, json))),
+            bindings: Derived::by_name(bindings, |object, json| Some(Binding::parse(object, json))),
+        }
     }
 
-    fn all(&self, review: &AdmissionContext<'_>) -> (Arc<Vec<Definition>>, Arc<Vec<Binding>>) {
+    fn all(&self, review: &AdmissionContext<'_>) -> (Arc<ByName<Definition>>, Arc<ByName<Binding>>) {
         let view = review.context.view;
-        (self.definitions.get(view, Definition::parse), self.bindings.get(view, Binding::parse))
+        (self.definitions.at(view), self.bindings.at(view))
     }
 }
 
 /// The policy invocations whose rules and selectors match a request, in binding order.
-fn matching_invocations(
+fn matching_invocations<'a>(
     review: &AdmissionContext<'_>,
-    definitions: &[Definition],
-    bindings: &[Binding],
-) -> Result<Vec<Invocation>, PlanError> {
+    definitions: &'a ByName<Definition>,
+    bindings: &'a ByName<Binding>,
+) -> Result<Vec<Invocation<'a>>, PlanError> {
     let mut all = Vec::new();
     if bindings.is_empty() || is_exempt(review) {
         return Ok(all);
     }
 
-    for (binding_index, binding) in bindings.iter().enumerate() {
-        let position = definitions.iter().position(|definition| definition.name == binding.policy);
-        let Some((index, definition)) = position.and_then(|index| Some((index, definitions.get(index)?))) else {
-            continue;
-        };
-
+    for binding in bindings.values() {
+        let Some(definition) = definitions.get(&binding.policy) else { continue };
         let Some(kind) = definition.matching.matching_kind(review) else { continue };
         if binding.matching.as_ref().is_some_and(|matching| !matching.matches_binding(review)) {
             continue;
@@ -120,13 +116,7 @@ fn matching_invocations(
         };
 
         for params in params {
-            all.push(Invocation {
-                definition: index,
-                binding: binding_index,
-                kind: kind.clone(),
-                params,
-                failure: None,
-            });
+            all.push(Invocation { definition, binding, kind: kind.clone(), params, failure: None });
         }
     }
 
@@ -184,12 +174,8 @@ impl AdmissionPlugin for Validating {
         let mut annotations = AuditAnnotations::new();
 
         for invocation in matching_invocations(review, &definitions, &bindings)? {
-            let (Some(definition), Some(binding)) =
-                (definitions.get(invocation.definition), bindings.get(invocation.binding))
-            else {
-                continue;
-            };
-            let Some(invocation) = invocation.check_conditions(review, definition)? else { continue };
+            let Invocation { definition, binding, .. } = invocation;
+            let Some(invocation) = invocation.check_conditions(review)? else { continue };
 
             for Violation { index, message, reason } in violations(review, definition, &invocation, &mut annotations)? {
                 // A failed audit annotation denies the request regardless of `validationActions`.
@@ -246,7 +232,7 @@ impl Violation {
 fn violations(
     review: &AdmissionContext<'_>,
     definition: &Definition,
-    invocation: &Invocation,
+    invocation: &Invocation<'_>,
     annotations: &mut AuditAnnotations,
 ) -> Result<Vec<Violation>, PlanError> {
     if let Some(message) = &invocation.failure {

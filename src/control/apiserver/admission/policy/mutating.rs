@@ -18,13 +18,14 @@ use std::sync::Arc;
 
 /// An invocation of the first pass that the second pass may repeat.
 pub(in crate::admission) struct Reinvocable {
-    binding: usize,
+    /// The binding's name.
+    binding: String,
     params: Value,
 }
 
 impl Reinvocable {
-    fn is_for(&self, invocation: &Invocation) -> bool {
-        self.binding == invocation.binding && self.params == invocation.params
+    fn is_for(&self, invocation: &Invocation<'_>) -> bool {
+        self.binding == invocation.binding.name && self.params == invocation.params
     }
 }
 
@@ -56,7 +57,7 @@ impl Mutating {
         Self { policies: self.policies.clone(), pass: Pass::Second }
     }
 
-    fn is_due(&self, review: &AdmissionContext<'_>, invocation: &Invocation) -> bool {
+    fn is_due(&self, review: &AdmissionContext<'_>, invocation: &Invocation<'_>) -> bool {
         self.pass == Pass::First || review.reinvocable_policies.iter().any(|first| first.is_for(invocation))
     }
 }
@@ -77,19 +78,18 @@ impl AdmissionPlugin for Mutating {
 
         let (definitions, bindings) = self.policies.all(review);
         for invocation in matching_invocations(review, &definitions, &bindings)? {
-            let Some(definition) = definitions.get(invocation.definition) else { continue };
-            let Some(binding) = bindings.get(invocation.binding) else { continue };
+            let Invocation { definition, binding, .. } = invocation;
             if !self.is_due(review, &invocation) {
                 continue;
             }
 
-            let Some(invocation) = invocation.check_conditions(review, definition)? else { continue };
+            let Some(invocation) = invocation.check_conditions(review)? else { continue };
             apply(review, definition, binding, &invocation)?;
 
             // As upstream, a policy is repeated even if no other one changes the object.
             if self.pass == Pass::First && definition.reinvoke_if_needed {
-                let Invocation { binding, params, .. } = invocation;
-                review.reinvocable_policies.push(Reinvocable { binding, params });
+                let reinvocable = Reinvocable { binding: binding.name.clone(), params: invocation.params };
+                review.reinvocable_policies.push(reinvocable);
             }
         }
 
@@ -102,7 +102,7 @@ fn apply(
     review: &mut AdmissionContext<'_>,
     definition: &Definition,
     binding: &Binding,
-    invocation: &Invocation,
+    invocation: &Invocation<'_>,
 ) -> Result<(), PlanError> {
     if let Some(message) = &invocation.failure {
         return Err(denial_error(review, definition, binding, message, ""));
@@ -147,7 +147,11 @@ fn check_patched(definition: &Definition, kind: &dyn Strategy, patched: &Value) 
 }
 
 /// Returns the object with one mutation applied.
-fn apply_mutation(variables: &CelVariables<'_>, mutation: &Mutation, invocation: &Invocation) -> Result<Value, String> {
+fn apply_mutation(
+    variables: &CelVariables<'_>,
+    mutation: &Mutation,
+    invocation: &Invocation<'_>,
+) -> Result<Value, String> {
     let kind = &*invocation.kind;
     let inputs = variables.inputs().with("params", &invocation.params);
     let describe = |error: EvalError| error.to_string();

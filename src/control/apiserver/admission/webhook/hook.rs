@@ -9,7 +9,6 @@ use base64::engine::general_purpose::STANDARD;
 use raftsman_apimachinery::value::At;
 use raftsman_cel::{Environment, Expression};
 use raftsman_resources::kind::Strategy;
-use raftsman_state::Object;
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,7 +56,7 @@ pub(super) struct Webhook {
 
 impl Webhook {
     /// The webhooks of a configuration.
-    pub fn parse_all(_: &Object, configuration: &Value) -> Vec<Self> {
+    pub fn parse_all(configuration: &Value) -> Vec<Self> {
         configuration.list("webhooks").iter().map(Self::from_json).collect()
     }
 

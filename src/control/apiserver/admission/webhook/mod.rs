@@ -11,17 +11,24 @@ mod response;
 mod tests;
 
 use super::{AdmissionContext, AdmissionPlugin};
-use crate::revision_cache::RevisionCache;
+use crate::derived::{ByName, Derived};
 use crate::webhook_client::PlanError;
 use crate::write::Effects;
 use hook::Webhook;
 
+/// The webhooks of each configuration.
+type Configurations = Derived<ByName<Vec<Webhook>>>;
+
+fn configurations(resource: &str) -> Configurations {
+    Derived::by_name(resource, |_, configuration| Some(Webhook::parse_all(configuration)))
+}
+
 /// Upstream's `MutatingAdmissionWebhook`.
-pub(super) struct Mutating(RevisionCache<Webhook>);
+pub(super) struct Mutating(Configurations);
 
 impl Default for Mutating {
     fn default() -> Self {
-        Self(RevisionCache::new("admissionregistration.k8s.io/mutatingwebhookconfigurations"))
+        Self(configurations("admissionregistration.k8s.io/mutatingwebhookconfigurations"))
     }
 }
 
@@ -31,14 +38,14 @@ impl AdmissionPlugin for Mutating {
     }
 
     fn mutate(&self, review: &mut AdmissionContext<'_>) -> Result<(), PlanError> {
-        let hooks = self.0.get(review.context.view, Webhook::parse_all);
-        if hooks.is_empty() || is_exempt(review) {
+        let configurations = self.0.at(review.context.view);
+        if configurations.is_empty() || is_exempt(review) {
             return Ok(());
         }
 
         // Webhooks to reinvoke if a later one changes the object.
         let mut reinvoke = Vec::new();
-        for hook in hooks.iter() {
+        for hook in configurations.values().flatten() {
             let before = review.object.clone();
             if !hook.mutate(review)? {
                 continue;
@@ -60,11 +67,11 @@ impl AdmissionPlugin for Mutating {
 }
 
 /// Upstream's `ValidatingAdmissionWebhook`.
-pub(super) struct Validating(RevisionCache<Webhook>);
+pub(super) struct Validating(Configurations);
 
 impl Default for Validating {
     fn default() -> Self {
-        Self(RevisionCache::new("admissionregistration.k8s.io/validatingwebhookconfigurations"))
+        Self(configurations("admissionregistration.k8s.io/validatingwebhookconfigurations"))
     }
 }
 
@@ -74,14 +81,14 @@ impl AdmissionPlugin for Validating {
     }
 
     fn validate(&self, review: &AdmissionContext<'_>, _: &mut Effects) -> Result<(), PlanError> {
-        let hooks = self.0.get(review.context.view, Webhook::parse_all);
-        if hooks.is_empty() || is_exempt(review) {
+        let configurations = self.0.at(review.context.view);
+        if configurations.is_empty() || is_exempt(review) {
             return Ok(());
         }
 
         // Validating webhooks are independent of each other, so they are called together.
         let mut requests = Vec::new();
-        for hook in hooks.iter() {
+        for hook in configurations.values().flatten() {
             match hook.validate(review) {
                 Err(PlanError::NeedsWebhooks(more)) => requests.extend(more),
                 other => other?,
