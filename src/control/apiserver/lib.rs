@@ -13,13 +13,13 @@ pub mod auth;
 mod backup;
 mod blocking;
 mod bootstrap;
+mod catalog;
 mod config;
 mod derived;
 mod dialer;
 mod fairness;
 pub mod fuzzing;
 mod http;
-mod kinds;
 mod read;
 mod shares;
 mod stream;
@@ -32,11 +32,9 @@ pub use audit::{AuditError, Auditor};
 pub use auth::policy::create_default_roles;
 pub use backup::{BackupSource, ReadKeyError};
 pub use bootstrap::{bootstrap, bootstrap_objects};
+pub use catalog::local_group_versions;
 pub use config::ApiConfig;
 pub use dialer::{Destination, HttpWebhookClient, Io, RequestError, Trust};
-pub use http::{
-    ClientGuard, ConnectedClients, Operation, Operations, Server, ServerError, ServerTls, ServerTlsError,
-    local_group_versions,
-};
+pub use http::{ClientGuard, ConnectedClients, Operation, Operations, Server, ServerError, ServerTls, ServerTlsError};
 pub use stream::{NodeAddress, NodeChannel, NodeClients, NodeTls, NodeTunnels, node_address};
 pub use usage::{ContainerMeasurement, PodMeasurement, pod_usage};

@@ -125,20 +125,9 @@ impl Matcher {
             return None;
         }
 
-        let resource = review.target.resource();
-        let is_equivalent = |kind: &&Arc<dyn Strategy>| {
-            let stored = kind.stored_as().map_or_else(|| kind.info(), Strategy::info);
-            stored.group == resource.group() && stored.plural == resource.plural()
-        };
-
-        review
-            .context
-            .kinds
-            .all()
-            .iter()
-            .filter(is_equivalent)
-            .find(|kind| is_included(kind) && !is_excluded(kind))
-            .cloned()
+        let [group, plural] = requested.stored_resource();
+        let is_match = |kind: &Arc<dyn Strategy>| is_included(kind) && !is_excluded(kind);
+        review.context.kinds.find_version(group, plural, is_match).cloned()
     }
 
     fn namespace_matches(&self, review: &AdmissionContext<'_>) -> bool {

@@ -2,12 +2,13 @@
 //!
 //! Mirrors Kubernetes' `staging/src/k8s.io/kube-aggregator/pkg/apiserver/handler_discovery.go`.
 
-use super::priority::sort_groups;
 use super::{Aggregator, ApiService};
+use crate::derived::ByName;
 use crate::http::Handler;
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -36,67 +37,28 @@ impl Aggregator {
         Ok(list)
     }
 
-    /// Adds the aggregated groups to an `APIGroupList`, and sorts it by priority.
-    pub(crate) fn add_groups(&self, handler: &Handler, list: &mut Value) {
-        let services = self.all(&handler.api.store().view());
-        let Some(groups) = list.get_mut("groups").and_then(Value::as_array_mut) else { return };
-        for service in services.values() {
-            let version = json!({
-                "groupVersion": format!("{}/{}", service.group, service.version), "version": service.version,
-            });
-            match groups.iter_mut().find(|group| group.text("name") == service.group) {
-                Some(group) => set_version(group, version),
-                None => groups.push(json!({ "name": service.group, "versions": [version] })),
-            }
-        }
+    /// The `APIResourceList` of each APIService whose server responds, by its name.
+    pub(crate) async fn resource_lists(
+        &self,
+        handler: &Handler,
+        services: &ByName<ApiService>,
+    ) -> BTreeMap<String, Arc<Value>> {
+        let requests = services.values().map(|service| async move {
+            let list = self.resources(handler, service).await.ok()?;
+            Some((service.name.clone(), list))
+        });
 
-        sort_groups(groups, "name", &services);
-        for group in groups {
-            group["preferredVersion"] = group["versions"][0].clone();
-        }
-    }
-
-    /// An `APIGroup` with both its local and its aggregated versions.
-    pub(crate) fn group(&self, handler: &Handler, local: Option<Value>, name: &str) -> Option<Value> {
-        let mut list = json!({ "groups": Vec::from_iter(local) });
-        self.add_groups(handler, &mut list);
-        let mut group = list["groups"].as_array_mut()?.iter_mut().find(|group| group.text("name") == name)?.take();
-        group["kind"] = "APIGroup".into();
-        group["apiVersion"] = "v1".into();
-        Some(group)
-    }
-
-    /// Adds the aggregated groups to an `APIGroupDiscoveryList`, and sorts it by priority. Versions whose server does
-    /// not respond are marked stale.
-    pub(crate) async fn add_discovery(&self, handler: &Handler, list: &mut Value) {
-        let services = self.all(&handler.api.store().view());
-        let requests =
-            services.values().map(|service| async move { (service, self.resources(handler, service).await) });
-        let responses = futures::future::join_all(requests).await;
-        let Some(groups) = list.get_mut("items").and_then(Value::as_array_mut) else { return };
-        for (service, resources) in responses {
-            let version = match resources {
-                Ok(list) => json!({
-                    "version": service.version, "freshness": "Current", "resources": entries(service, &list),
-                }),
-                Err(_) => json!({ "version": service.version, "freshness": "Stale", "resources": [] }),
-            };
-            match groups.iter_mut().find(|group| group.text("metadata.name") == service.group) {
-                Some(group) => set_version(group, version),
-                None => groups.push(json!({ "metadata": { "name": service.group }, "versions": [version] })),
-            }
-        }
-
-        sort_groups(groups, "metadata.name", &services);
+        futures::future::join_all(requests).await.into_iter().flatten().collect()
     }
 }
 
-/// Adds a version to a group's list, in place of a local one with the same name.
-fn set_version(group: &mut Value, version: Value) {
-    let Some(versions) = group["versions"].as_array_mut() else { return };
-    match versions.iter_mut().find(|local| local.text("version") == version.text("version")) {
-        Some(local) => *local = version,
-        None => versions.push(version),
+impl ApiService {
+    /// The `APIVersionDiscovery` for its server's `APIResourceList`. Without one, the version is marked stale.
+    pub(crate) fn version_discovery(&self, resource_list: Option<&Value>) -> Value {
+        match resource_list {
+            Some(list) => json!({ "version": self.version, "freshness": "Current", "resources": entries(self, list) }),
+            None => json!({ "version": self.version, "freshness": "Stale", "resources": [] }),
+        }
     }
 }
 

@@ -52,15 +52,12 @@ impl Aggregator {
 
     /// The APIService for a group and version; `None` if it is served locally or not at all.
     pub(crate) fn find(&self, view: &View, group: &str, version: &str) -> Option<ApiService> {
-        find(&self.all(view), group, version).cloned()
-    }
-}
+        let services = self.all(view);
+        if services.is_empty() {
+            return None;
+        }
 
-fn find<'a>(services: &'a ByName<ApiService>, group: &str, version: &str) -> Option<&'a ApiService> {
-    if services.is_empty() {
-        return None;
+        // A request's version may contain a dot, so the name alone is ambiguous.
+        services.get(&format!("{version}.{group}")).filter(|service| service.group == group).cloned()
     }
-
-    // A request's version may contain a dot, so the name alone is ambiguous.
-    services.get(&format!("{version}.{group}")).filter(|service| service.group == group)
 }

@@ -63,6 +63,7 @@ pub(super) async fn client_with_api(api: Arc<Api>, store: Arc<MemoryStore>) -> C
         feeds: Arc::default(),
         revocations: super::revocation::Revocations::default(),
         aggregator: crate::aggregate::Aggregator::default(),
+        discovery: super::discovery::Discovery::default(),
         openapi: super::openapi::OpenApi::default(),
         shutdown: CancellationToken::new(),
         address: "127.0.0.1:6443".to_owned(),

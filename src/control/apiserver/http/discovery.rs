@@ -1,303 +1,256 @@
-//! API discovery, in the legacy and aggregated forms, built from the currently registered kinds.
+//! The lists of API groups, local and aggregated, in the legacy and the aggregated form of discovery.
 //!
-//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/endpoints/discovery/version.go` and
-//! `staging/src/k8s.io/apiserver/pkg/endpoints/discovery/aggregated/handler.go`.
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/endpoints/discovery/aggregated/handler.go` and
+//! `staging/src/k8s.io/kube-aggregator/pkg/apiserver/handler_apis.go`.
 
-use super::components;
-use crate::usage;
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use super::etag::Tagged;
+use super::handler::Handler;
+use crate::aggregate::{ApiService, local_group_priority};
+use crate::catalog::{Documents, Group, GroupVersion};
+use crate::derived::ByName;
+use bytes::Bytes;
+use parking_lot::Mutex;
 use raftsman_api::version::Priority;
-use raftsman_resources::kind::{KindInfo, Strategy, Subresource};
-use raftsman_resources::registry::Kinds;
-use raftsman_resources::reviews::REVIEWS;
 use serde_json::{Value, json};
-use sha2::{Digest as _, Sha256};
-use std::collections::BTreeSet;
+use std::borrow::Cow;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
 
-const VERBS: &[&str] = &["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"];
-const VERBS_WITHOUT_DELETE_COLLECTION: &[&str] = &["create", "delete", "get", "list", "patch", "update", "watch"];
+/// The `versionPriority` of a locally served version: that of a CRD.
+const LOCAL_VERSION_PRIORITY: i64 = 100;
 
+/// A version of `apidiscovery.k8s.io`.
 #[derive(Clone, Copy)]
-struct GroupVersionKind {
-    group: &'static str,
-    version: &'static str,
-    kind: &'static str,
+pub(super) enum DiscoveryVersion {
+    V2,
+    V2Beta1,
 }
 
-impl GroupVersionKind {
-    fn new(group: &'static str, version: &'static str, kind: &'static str) -> Self {
-        Self { group, version, kind }
+impl DiscoveryVersion {
+    pub(super) fn parse(name: &str) -> Option<Self> {
+        [Self::V2, Self::V2Beta1].into_iter().find(|version| version.name() == name)
     }
 
-    fn to_json(self) -> Value {
-        json!({ "group": self.group, "version": self.version, "kind": self.kind })
-    }
-}
-
-struct SubresourceInfo {
-    name: &'static str,
-    response: GroupVersionKind,
-    verbs: &'static [&'static str],
-}
-
-struct Resource {
-    group: &'static str,
-    version: &'static str,
-    kind: &'static str,
-    plural: &'static str,
-    singular: &'static str,
-    short_names: &'static [&'static str],
-    categories: &'static [&'static str],
-    namespaced: bool,
-    verbs: &'static [&'static str],
-    subresources: Vec<SubresourceInfo>,
-}
-
-fn subresource_info(info: &KindInfo, subresource: Subresource) -> SubresourceInfo {
-    let parent_kind = GroupVersionKind::new(info.group, info.version, info.kind);
-    let (response, verbs): (_, &[&str]) = match subresource {
-        Subresource::Status | Subresource::EphemeralContainers | Subresource::Resize | Subresource::Approval => {
-            (parent_kind, &["get", "patch", "update"])
+    fn name(self) -> &'static str {
+        match self {
+            Self::V2 => "v2",
+            Self::V2Beta1 => "v2beta1",
         }
-        Subresource::Scale => (GroupVersionKind::new("autoscaling", "v1", "Scale"), &["get", "patch", "update"]),
-        Subresource::Binding => (GroupVersionKind::new("", "v1", "Binding"), &["create"]),
-        Subresource::Eviction => (GroupVersionKind::new("policy", "v1", "Eviction"), &["create"]),
-        Subresource::Log => (parent_kind, &["get"]),
-        Subresource::Exec => (GroupVersionKind::new("", "v1", "PodExecOptions"), &["create", "get"]),
-        Subresource::Attach => (GroupVersionKind::new("", "v1", "PodAttachOptions"), &["create", "get"]),
-        Subresource::PortForward => (GroupVersionKind::new("", "v1", "PodPortForwardOptions"), &["create", "get"]),
-        Subresource::Proxy => {
-            (GroupVersionKind::new("", "v1", info.proxy_options()), &["create", "delete", "get", "patch", "update"])
+    }
+
+    pub(super) fn content_type(self) -> &'static str {
+        match self {
+            Self::V2 => "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList",
+            Self::V2Beta1 => "application/json;g=apidiscovery.k8s.io;v=v2beta1;as=APIGroupDiscoveryList",
         }
-        Subresource::Finalize => (parent_kind, &["update"]),
-        Subresource::Token => (GroupVersionKind::new("authentication.k8s.io", "v1", "TokenRequest"), &["create"]),
-    };
-
-    SubresourceInfo { name: subresource.path(), response, verbs }
-}
-
-/// Whether the kind supports `deletecollection`. Namespaces do not, because deleting one deletes everything in it.
-pub(crate) fn supports_delete_collection(info: &KindInfo) -> bool {
-    !(info.group.is_empty() && info.plural == "namespaces")
-}
-
-fn create_only(group: &'static str, kind: &'static str, plural: &'static str, singular: &'static str) -> Resource {
-    Resource {
-        group,
-        version: "v1",
-        kind,
-        plural,
-        singular,
-        short_names: &[],
-        categories: &[],
-        namespaced: false,
-        verbs: &["create"],
-        subresources: Vec::new(),
     }
 }
 
-fn resources(kinds: &Kinds) -> Vec<Resource> {
-    let mut all: Vec<Resource> = kinds
-        .all()
-        .iter()
-        .map(|strategy| {
-            let info = strategy.info();
-            let subresources = info.subresources.iter().copied();
-            Resource {
-                group: info.group,
-                version: info.version,
-                kind: info.kind,
-                plural: info.plural,
-                singular: info.singular,
-                short_names: info.short_names,
-                categories: info.categories,
-                namespaced: info.namespaced,
-                verbs: if supports_delete_collection(info) { VERBS } else { VERBS_WITHOUT_DELETE_COLLECTION },
-                subresources: subresources.map(|item| subresource_info(info, item)).collect(),
-            }
-        })
-        .collect();
+/// Keeps the responses to `/api` and `/apis` for as long as what they are made of stays the same.
+#[derive(Default)]
+pub(crate) struct Discovery {
+    /// No CRD can change the core group.
+    core: PerVersion,
+    legacy: Latest<LegacyList>,
+    aggregated: Latest<AggregatedList>,
+}
 
-    let bindings = Resource { namespaced: true, ..create_only("", "Binding", "bindings", "binding") };
-    all.push(bindings);
-    let components = create_only("", "ComponentStatus", components::PLURAL, "componentstatus");
-    all.push(Resource { short_names: &["cs"], verbs: &["get", "list"], ..components });
+type PerVersion = [OnceLock<Tagged>; 2];
+type Latest<T> = Mutex<Option<Arc<T>>>;
 
-    for item in REVIEWS {
-        all.push(Resource {
-            namespaced: item.namespaced,
-            ..create_only(item.group, item.kind, item.plural, item.singular)
+/// The local and the aggregated groups of one view.
+struct Sources {
+    local: Arc<Documents>,
+    services: Arc<ByName<ApiService>>,
+}
+
+struct LegacyList {
+    sources: Sources,
+    json: Bytes,
+}
+
+struct AggregatedList {
+    sources: Sources,
+    /// The `APIResourceList` of each APIService that responds, by its name.
+    remote: BTreeMap<String, Arc<Value>>,
+    json: PerVersion,
+}
+
+impl Discovery {
+    /// The `APIGroupDiscoveryList` at `/api`.
+    pub(super) fn aggregated_core(&self, handler: &Handler, version: DiscoveryVersion) -> Tagged {
+        let build = || {
+            let sources = Sources::of(handler);
+            let versions = sources.local.group_version("", "v1").map(|core| core.aggregated.as_str());
+            discovery_list(version, &format!(r#"{{"metadata":{{}},"versions":[{}]}}"#, versions.unwrap_or_default()))
+        };
+
+        self.core[version as usize].get_or_init(build).clone()
+    }
+
+    /// The `APIGroupDiscoveryList` at `/apis`. Versions whose server does not respond are marked stale.
+    pub(super) async fn aggregated_groups(&self, handler: &Handler, version: DiscoveryVersion) -> Tagged {
+        let sources = Sources::of(handler);
+        let remote = handler.aggregator.resource_lists(handler, &sources.services).await;
+
+        let cached = self.aggregated.lock().clone();
+        let list = cached.filter(|list| list.is_made_of(&sources, &remote)).unwrap_or_else(|| {
+            let list = Arc::new(AggregatedList { sources, remote, json: PerVersion::default() });
+            *self.aggregated.lock() = Some(list.clone());
+            list
         });
+
+        list.json[version as usize].get_or_init(|| discovery_list(version, &list.items())).clone()
     }
 
-    for (kind, plural, namespaced) in [("NodeMetrics", "nodes", false), ("PodMetrics", "pods", true)] {
-        let verbs: &[&str] = &["get", "list"];
-        let base = create_only(usage::GROUP, kind, plural, "");
-        all.push(Resource { version: usage::VERSION, namespaced, verbs, ..base });
+    /// The `APIGroupList` at `/apis`.
+    pub(super) fn legacy_groups(&self, handler: &Handler) -> Bytes {
+        let sources = Sources::of(handler);
+        if let Some(list) = self.legacy.lock().as_ref().filter(|list| list.sources.is_same(&sources)) {
+            return list.json.clone();
+        }
+
+        let groups: Vec<Value> = sources.groups().iter().map(ListedGroup::legacy).collect();
+        let json = Bytes::from(json!({ "kind": "APIGroupList", "apiVersion": "v1", "groups": groups }).to_string());
+
+        *self.legacy.lock() = Some(Arc::new(LegacyList { sources, json: json.clone() }));
+        json
     }
-
-    // `kubectl get all` prints kinds in this order.
-    all.sort_by_key(|item| item.plural);
-    all
 }
 
-/// `storageVersionHash`: changes with a kind's storage version. Storage migrators watch it.
-fn storage_hash(kind: &dyn Strategy) -> String {
-    let info = kind.stored_as().map_or(kind.info(), |stored| stored.info());
-    let sum = Sha256::digest(format!("{}/{}/{}", info.group, info.version, info.kind));
-    STANDARD.encode(sum.get(..8).unwrap_or_default())
-}
-
-/// The named groups and their versions, each group's preferred version first. Every group has resources, because
-/// clients do not cache a discovery document with an empty group.
-fn groups(all: &[Resource]) -> Vec<(&'static str, &'static str)> {
-    let named = all.iter().filter(|resource| !resource.group.is_empty());
-    let ordered: BTreeSet<_> =
-        named.map(|resource| (resource.group, Priority::from_version(resource.version), resource.version)).collect();
-    ordered.into_iter().map(|(group, _, version)| (group, version)).collect()
-}
-
-/// The locally served groups and versions, including the core group. The metrics group is left out so that a metrics
-/// server can register its own APIService.
-pub fn local_group_versions(kinds: &Kinds) -> BTreeSet<(&'static str, &'static str)> {
-    resources(kinds)
-        .iter()
-        .map(|resource| (resource.group, resource.version))
-        .filter(|(group, _)| *group != usage::GROUP)
-        .collect()
-}
-
-fn group_json(all: &[Resource], group: &str) -> Value {
-    let versions: Vec<Value> = groups(all)
-        .into_iter()
-        .filter(|(name, _)| *name == group)
-        .map(|(group, version)| json!({ "groupVersion": format!("{group}/{version}"), "version": version }))
-        .collect();
-    json!({ "name": group, "versions": versions })
-}
-
-/// `/api`.
-pub(crate) fn core_versions(address: &str) -> Value {
+/// The `APIVersions` at `/api`.
+pub(super) fn core_versions(address: &str) -> Value {
     json!({
         "kind": "APIVersions", "versions": ["v1"],
         "serverAddressByClientCIDRs": [{ "clientCIDR": "0.0.0.0/0", "serverAddress": address }],
     })
 }
 
-/// The local groups of `/apis`. The aggregator adds its own, and chooses the order and the preferred versions.
-pub(crate) fn group_list(kinds: &Kinds) -> Value {
-    let all = resources(kinds);
-    let names: BTreeSet<&str> = groups(&all).into_iter().map(|(group, _)| group).collect();
-    let groups: Vec<Value> = names.into_iter().map(|name| group_json(&all, name)).collect();
-    json!({ "kind": "APIGroupList", "apiVersion": "v1", "groups": groups })
-}
+/// The `APIGroup` at `/apis/GROUP`; `None` if it is not served.
+pub(super) fn group(handler: &Handler, name: &str) -> Option<Value> {
+    let sources = Sources::of(handler);
+    let services = sources.services.values().filter(|service| service.group == name);
+    let listed = ListedGroup::new(name, sources.local.groups.get(name).filter(|_| !name.is_empty()), services)?;
 
-/// `/apis/GROUP`; `None` if it is not served.
-pub(crate) fn group(kinds: &Kinds, name: &str) -> Option<Value> {
-    let mut group = group_json(&resources(kinds), name);
-    if group["versions"].as_array().is_none_or(Vec::is_empty) {
-        return None;
-    }
+    let mut group = listed.legacy();
     group["kind"] = "APIGroup".into();
     group["apiVersion"] = "v1".into();
     Some(group)
 }
 
-/// `/api/v1`, `/apis/GROUP/VERSION`; `None` if it is not served.
-pub(crate) fn resource_list(kinds: &Kinds, group: &str, version: &str) -> Option<Value> {
-    let mut list = Vec::new();
-    for resource in
-        resources(kinds).into_iter().filter(|resource| resource.group == group && resource.version == version)
-    {
-        let mut entry = json!({
-            "name": resource.plural, "singularName": resource.singular, "namespaced": resource.namespaced, "kind": resource.kind,
-            "verbs": resource.verbs,
-        });
-        if !resource.short_names.is_empty() {
-            entry["shortNames"] = resource.short_names.into();
-        }
-        if !resource.categories.is_empty() {
-            entry["categories"] = resource.categories.into();
-        }
-        if let Some(kind) = kinds.by_resource(group, version, resource.plural) {
-            entry["storageVersionHash"] = storage_hash(&**kind).into();
-        }
-        list.push(entry);
+fn discovery_list(version: DiscoveryVersion, items: &str) -> Tagged {
+    let version = version.name();
 
-        for subresource in resource.subresources {
-            let mut entry = json!({
-                "name": format!("{}/{}", resource.plural, subresource.name), "singularName": "", "namespaced": resource.namespaced,
-                "kind": subresource.response.kind, "verbs": subresource.verbs,
+    Tagged::new(format!(
+        r#"{{"apiVersion":"apidiscovery.k8s.io/{version}","items":[{items}],"kind":"APIGroupDiscoveryList","metadata":{{}}}}"#
+    ))
+}
+
+impl Sources {
+    fn of(handler: &Handler) -> Self {
+        let view = handler.api.store().view();
+        Self { local: handler.api.catalog(&view).documents.clone(), services: handler.aggregator.all(&view) }
+    }
+
+    fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.local, &other.local) && Arc::ptr_eq(&self.services, &other.services)
+    }
+
+    /// All groups but the core group, by priority and name. Clients resolve a name without a group, such as
+    /// `networkpolicies`, to the first group that has it, so a CRD must not precede a built-in kind.
+    fn groups(&self) -> Vec<ListedGroup<'_>> {
+        let local_names = self.local.groups.keys().map(|name| (*name, Vec::new()));
+        let mut services: BTreeMap<&str, Vec<&ApiService>> = local_names.collect();
+        for service in self.services.values() {
+            services.entry(&service.group).or_default().push(service);
+        }
+        services.remove("");
+
+        let listed = |(name, services)| ListedGroup::new(name, self.local.groups.get(name), services);
+        let mut groups: Vec<ListedGroup<'_>> = services.into_iter().filter_map(listed).collect();
+        groups.sort_by_key(|group| Reverse(group.priority));
+        groups
+    }
+}
+
+impl AggregatedList {
+    fn is_made_of(&self, sources: &Sources, remote: &BTreeMap<String, Arc<Value>>) -> bool {
+        self.sources.is_same(sources)
+            && self.remote.keys().eq(remote.keys())
+            && self.remote.values().map(Arc::as_ptr).eq(remote.values().map(Arc::as_ptr))
+    }
+
+    /// The `APIGroupDiscovery` of each group, separated by commas.
+    fn items(&self) -> String {
+        let item = |group: &ListedGroup<'_>| {
+            let versions = group.versions.iter().map(|(_, server)| match server {
+                Server::Local(version) => Cow::Borrowed(version.aggregated.as_str()),
+                Server::Remote(service) => {
+                    let resource_list = self.remote.get(&service.name).map(Arc::as_ref);
+                    Cow::Owned(service.version_discovery(resource_list).to_string())
+                }
             });
-            if (subresource.response.group, subresource.response.version) != (group, version) {
-                entry["group"] = subresource.response.group.into();
-                entry["version"] = subresource.response.version.into();
-            }
-            list.push(entry);
-        }
-    }
 
-    if list.is_empty() {
-        return None;
-    }
+            let versions = versions.collect::<Vec<_>>().join(",");
+            format!(r#"{{"metadata":{{"name":{}}},"versions":[{versions}]}}"#, Value::from(group.name))
+        };
 
-    let group_version = if group.is_empty() { version.to_owned() } else { format!("{group}/{version}") };
-    Some(json!({ "kind": "APIResourceList", "apiVersion": "v1", "groupVersion": group_version, "resources": list }))
+        self.sources.groups().iter().map(item).collect::<Vec<_>>().join(",")
+    }
 }
 
-/// The aggregated form (`apidiscovery.k8s.io/v2 APIGroupDiscoveryList`) of `/api` (`core`) or `/apis`.
-pub(crate) fn aggregated(kinds: &Kinds, core: bool, version: &str) -> Value {
-    let all = resources(kinds);
-    let versions = if core { vec![("", "v1")] } else { groups(&all) };
-    let names: BTreeSet<&str> = versions.iter().map(|(group, _)| *group).collect();
-
-    let items: Vec<Value> = names
-        .into_iter()
-        .map(|name| {
-            let group_versions: Vec<Value> = versions
-                .iter()
-                .filter(|(group, _)| *group == name)
-                .map(|(group, version)| {
-                    let matching =
-                        all.iter().filter(|resource| resource.group == *group && resource.version == *version);
-                    let resources: Vec<Value> = matching.map(aggregated_resource).collect();
-                    json!({ "version": version, "resources": resources, "freshness": "Current" })
-                })
-                .collect();
-            let metadata = if name.is_empty() { json!({}) } else { json!({ "name": name }) };
-            json!({ "metadata": metadata, "versions": group_versions })
-        })
-        .collect();
-
-    json!({
-        "kind": "APIGroupDiscoveryList", "apiVersion": format!("apidiscovery.k8s.io/{version}"), "metadata": {},
-        "items": items,
-    })
+/// Who serves a version of a group.
+enum Server<'a> {
+    Local(&'a GroupVersion),
+    Remote(&'a ApiService),
 }
 
-fn aggregated_resource(resource: &Resource) -> Value {
-    let mut entry = json!({
-        "resource": resource.plural,
-        "responseKind": GroupVersionKind::new(resource.group, resource.version, resource.kind).to_json(),
-        "scope": if resource.namespaced { "Namespaced" } else { "Cluster" },
-        "singularResource": resource.singular,
-        "verbs": resource.verbs,
-    });
+struct ListedGroup<'a> {
+    name: &'a str,
+    priority: i64,
+    /// The preferred one first.
+    versions: Vec<(&'a str, Server<'a>)>,
+}
 
-    if !resource.short_names.is_empty() {
-        entry["shortNames"] = resource.short_names.into();
+impl<'a> ListedGroup<'a> {
+    /// An APIService takes the place of a local version with its name. `None` if there are no versions.
+    fn new(
+        name: &'a str,
+        local: Option<&'a Group>,
+        services: impl IntoIterator<Item = &'a ApiService>,
+    ) -> Option<Self> {
+        let local = local.into_iter().flat_map(|group| &group.versions);
+        let mut servers: BTreeMap<&str, Server<'_>> =
+            local.map(|(version, documents)| (*version, Server::Local(documents))).collect();
+        servers.extend(services.into_iter().map(|service| (service.version.as_str(), Server::Remote(service))));
+
+        let priorities = servers.values().map(|server| match server {
+            Server::Local(_) => local_group_priority(name),
+            Server::Remote(service) => service.group_priority,
+        });
+        let priority = priorities.max()?;
+
+        let mut versions: Vec<_> = servers.into_iter().collect();
+        versions.sort_by_key(|(version, server)| {
+            let priority = match server {
+                Server::Local(_) => LOCAL_VERSION_PRIORITY,
+                Server::Remote(service) => service.version_priority,
+            };
+            (Reverse(priority), Priority::from_version(version))
+        });
+
+        Some(Self { name, priority, versions })
     }
-    if !resource.categories.is_empty() {
-        entry["categories"] = resource.categories.into();
-    }
-    if !resource.subresources.is_empty() {
-        entry["subresources"] = resource
-            .subresources
+
+    /// The group's entry in an `APIGroupList`.
+    fn legacy(&self) -> Value {
+        let versions: Vec<Value> = self
+            .versions
             .iter()
-            .map(|subresource| json!({ "subresource": subresource.name, "responseKind": subresource.response.to_json(), "verbs": subresource.verbs }))
+            .map(|(version, _)| json!({ "groupVersion": format!("{}/{version}", self.name), "version": version }))
             .collect();
-    }
 
-    entry
+        json!({ "name": self.name, "preferredVersion": versions.first(), "versions": versions })
+    }
 }

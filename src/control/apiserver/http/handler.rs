@@ -1,6 +1,7 @@
 //! The top-level request handler: authenticates, audits and routes each request.
 
 use super::body::buffered;
+use super::discovery::{Discovery, DiscoveryVersion};
 use super::drain::drain_on_drop;
 use super::feeds::Feeds;
 use super::metrics::Metrics;
@@ -21,22 +22,19 @@ use crate::shares::{Permit, RequestKind};
 use crate::stream::NodeClients;
 use crate::write::{Api, Warnings, is_printable};
 use bytes::Bytes;
-use http::header::{CONTENT_LENGTH, ETAG, HeaderName, HeaderValue, IF_NONE_MATCH, USER_AGENT};
+use http::header::{CONTENT_LENGTH, HeaderName, HeaderValue, USER_AGENT};
 use http::request::Parts;
 use http::{HeaderMap, Method, Request};
 use http_body_util::Full;
 use hyper::body::Body as HttpBody;
 use hyper::upgrade::OnUpgrade;
 use raftsman_apimachinery::status::Status;
-use raftsman_resources::registry::Kinds;
 use raftsman_state::store::StoreStatus;
 use raftsman_state::{View, level};
 use raftsman_util::panic_guard;
 use raftsman_util::relay::ResetHandle;
 use serde_json::{Value, json};
-use sha2::{Digest as _, Sha256};
 use std::error::Error;
-use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use tokio_util::sync::CancellationToken;
@@ -68,6 +66,7 @@ pub(crate) struct Handler {
     pub feeds: Arc<Feeds>,
     pub revocations: Revocations,
     pub aggregator: Aggregator,
+    pub discovery: Discovery,
     pub openapi: openapi::OpenApi,
     /// Cancelled on shutdown: watches end and `/readyz` fails.
     pub shutdown: CancellationToken,
@@ -360,7 +359,6 @@ impl Handler {
             ));
         }
 
-        let kinds = self.api.kinds(&self.api.store().view());
         if let Path::GroupVersion(group, version) = path
             && let Some(service) = self.aggregator.find(&self.api.store().view(), group, version)
         {
@@ -368,7 +366,7 @@ impl Handler {
             return service.proxy(self, &user, head, Full::new(Bytes::new()), None).await;
         }
 
-        let response = self.non_resource_response(path, text, &kinds, &headers, &params).await?;
+        let response = self.non_resource_response(path, text, &headers, &params).await?;
         self.metrics.record_request("get", "", response.status().as_u16(), Some(start.elapsed()));
 
         Ok(response)
@@ -379,7 +377,6 @@ impl Handler {
         &self,
         path: &Path,
         text: &str,
-        kinds: &Kinds,
         headers: &HeaderMap,
         params: &Params,
     ) -> Result<HttpResponse, Status> {
@@ -392,33 +389,26 @@ impl Handler {
                 let text = self.metrics.health_checks.render(|endpoint| self.health_checks(endpoint));
                 response::bytes(200, METRICS_CONTENT_TYPE, text)
             }
-            Path::Core | Path::Groups => {
-                let core = *path == Path::Core;
-                match aggregated_version(headers) {
-                    Some((version, content_type)) => {
-                        let mut list = discovery::aggregated(kinds, core, version);
-                        if !core {
-                            self.aggregator.add_discovery(self, &mut list).await;
-                        }
-                        etag_response(headers, content_type, list.to_string())
-                    }
-                    None if core => negotiated_response(headers, params, &discovery::core_versions(&self.address))?,
-                    None => {
-                        let mut list = discovery::group_list(kinds);
-                        self.aggregator.add_groups(self, &mut list);
-                        negotiated_response(headers, params, &list)?
-                    }
+            Path::Core => match aggregated_version(headers) {
+                Some(version) => {
+                    self.discovery.aggregated_core(self, version).into_response(headers, version.content_type())
                 }
-            }
+                None => negotiated_response(headers, params, discovery::core_versions(&self.address).to_string())?,
+            },
+            Path::Groups => match aggregated_version(headers) {
+                Some(version) => {
+                    self.discovery.aggregated_groups(self, version).await.into_response(headers, version.content_type())
+                }
+                None => negotiated_response(headers, params, self.discovery.legacy_groups(self))?,
+            },
             Path::Group(name) => {
-                let group = self.aggregator.group(self, discovery::group(kinds, name), name);
-                negotiated_response(headers, params, &group.ok_or_else(not_found)?)?
+                negotiated_response(headers, params, discovery::group(self, name).ok_or_else(not_found)?.to_string())?
             }
-            Path::GroupVersion(group, version) => negotiated_response(
-                headers,
-                params,
-                &discovery::resource_list(kinds, group, version).ok_or_else(not_found)?,
-            )?,
+            Path::GroupVersion(group, version) => {
+                let catalog = self.api.catalog(&self.api.store().view());
+                let documents = catalog.documents.group_version(group, version).ok_or_else(not_found)?;
+                negotiated_response(headers, params, documents.resource_list.clone())?
+            }
             Path::StoreStatus => {
                 let status = store_status::status(self.api.store().as_ref(), params).await?;
                 response::json(200, &master_status(&status, self.api.store().view(), self.started))
@@ -480,51 +470,19 @@ fn root_paths() -> Value {
     ]})
 }
 
-/// A response with the value in the negotiated format.
-fn negotiated_response(headers: &HeaderMap, params: &Params, value: &Value) -> Result<HttpResponse, Status> {
-    Ok(response::negotiated(200, without_tables(headers)?, is_pretty(headers, params), value.to_string().into()))
+/// A response with the JSON in the negotiated format.
+fn negotiated_response(headers: &HeaderMap, params: &Params, json: impl Into<Bytes>) -> Result<HttpResponse, Status> {
+    Ok(response::negotiated(200, without_tables(headers)?, is_pretty(headers, params), json.into()))
 }
 
-/// The aggregated discovery version and content type, if the client prefers them to plain JSON.
-fn aggregated_version(headers: &HeaderMap) -> Option<(&'static str, &'static str)> {
+/// The aggregated discovery version, if the client prefers it to plain JSON.
+fn aggregated_version(headers: &HeaderMap) -> Option<DiscoveryVersion> {
     accepted(headers).iter().find_map(|media| {
         let json = media.kind == "application/json";
         match (media.param("as"), media.param("g"), media.param("v")) {
-            ("APIGroupDiscoveryList", "apidiscovery.k8s.io", "v2") if json => {
-                Some(Some(("v2", "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList")))
-            }
-            ("APIGroupDiscoveryList", "apidiscovery.k8s.io", "v2beta1") if json => {
-                Some(Some(("v2beta1", "application/json;g=apidiscovery.k8s.io;v=v2beta1;as=APIGroupDiscoveryList")))
-            }
+            ("APIGroupDiscoveryList", "apidiscovery.k8s.io", name) if json => DiscoveryVersion::parse(name).map(Some),
             ("", _, _) if json => Some(None),
             _ => None,
         }
     })?
-}
-
-pub(crate) fn etag_hash(text: &[u8]) -> String {
-    Sha256::digest(text).iter().take(16).fold(String::new(), |mut out, byte| {
-        let _ = write!(out, "{byte:02X}");
-        out
-    })
-}
-
-/// A response with an `ETag`, or 304 if the client already has the document.
-pub(crate) fn etag_response(headers: &HeaderMap, content_type: &'static str, text: impl Into<Bytes>) -> HttpResponse {
-    let text = text.into();
-    let tag = format!("\"{}\"", etag_hash(&text));
-    let is_cached =
-        headers.get(IF_NONE_MATCH).and_then(|value| value.to_str().ok()).is_some_and(|cached_tag| cached_tag == tag);
-
-    let mut response = if is_cached {
-        response::bytes(304, content_type, Bytes::new())
-    } else {
-        response::bytes(200, content_type, text)
-    };
-    if let Ok(tag) = HeaderValue::from_str(&tag) {
-        response.headers_mut().insert(ETAG, tag);
-    }
-    response.headers_mut().insert(http::header::VARY, HeaderValue::from_static("Accept"));
-
-    response
 }

@@ -175,7 +175,7 @@ impl Lookup {
         let wanted = controller_kind(typed_kind).or(typed_kind.split('.').next()).unwrap_or_default();
         let kinds = self.api.kinds(&self.view);
 
-        kinds.all().iter().any(|kind| {
+        kinds.all().any(|kind| {
             let info = kind.info();
             let is_candidate = if wanted.is_empty() {
                 controller_kind(info.kind).is_some()

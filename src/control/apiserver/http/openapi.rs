@@ -1,6 +1,6 @@
 //! Serves `/openapi/v3` and `/openapi/v2`. Documents are built on first request and rebuilt when a CRD changes.
 
-use super::handler::etag_response;
+use super::etag::Tagged;
 use super::negotiate::accepted;
 use super::response::HttpResponse;
 use crate::write::Api;
@@ -86,7 +86,7 @@ impl OpenApi {
     }
 
     pub(super) fn v3_index(&self, api: &Api, headers: &HeaderMap) -> HttpResponse {
-        etag_response(headers, JSON, self.documents(api).index.clone())
+        Tagged::new(self.documents(api).index.clone()).into_response(headers, JSON)
     }
 
     /// Returns the document of one group version, or `None` if it is not served. A document requested by its hash is
@@ -94,7 +94,7 @@ impl OpenApi {
     pub(super) fn v3(&self, api: &Api, headers: &HeaderMap, path: &str, hash: &str) -> Option<HttpResponse> {
         let documents = self.documents(api);
         let text = documents.by_path.get(path)?;
-        let mut response = etag_response(headers, JSON, text.bytes.clone());
+        let mut response = Tagged::new(text.bytes.clone()).into_response(headers, JSON);
         if hash == text.hash {
             response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static(CACHE_IMMUTABLE));
         }
@@ -118,7 +118,7 @@ impl OpenApi {
             let documents = self.documents(api);
             let document = documents.v2.get_or_init(|| encode_v2(&documents.custom));
             let body = if content_type == JSON { &document.json } else { &document.protobuf };
-            return Ok(etag_response(headers, content_type, body.clone()));
+            return Ok(Tagged::new(body.clone()).into_response(headers, content_type));
         }
 
         Err(Status::new(

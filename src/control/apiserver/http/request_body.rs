@@ -1,5 +1,6 @@
 //! Reads and decodes request bodies.
 
+use crate::blocking::off_workers;
 use crate::write::WriteOptions;
 use crate::{audit, shares};
 use bytes::Bytes;
@@ -98,7 +99,8 @@ pub(super) fn json(body: &[u8], options: &mut WriteOptions) -> Result<Value, Sta
     }
     shares::admit_json(body)?;
 
-    let (value, duplicates) = strict::parse_json(body).map_err(|cause| Status::bad_request(cause.message))?;
+    let (value, duplicates) =
+        run_parser(body, strict::parse_json).map_err(|cause| Status::bad_request(cause.message))?;
     record_duplicates(options, &duplicates);
     Ok(value)
 }
@@ -113,6 +115,13 @@ pub(super) fn cbor(body: &[u8]) -> Result<Value, Status> {
         .and_then(shares::admit_decoded)
 }
 
+fn run_parser<T>(body: &[u8], parse: impl FnOnce(&[u8]) -> T) -> T {
+    /// A larger body takes milliseconds, so it leaves the runtime's workers.
+    const MAX_INLINE_BYTES: usize = 256 * 1024;
+
+    if body.len() > MAX_INLINE_BYTES { off_workers(|| parse(body)) } else { parse(body) }
+}
+
 fn record_duplicates(options: &mut WriteOptions, duplicates: &[String]) {
     options.duplicates.extend(duplicates.iter().map(|path| format!("duplicate field {path:?}")));
 }
@@ -123,7 +132,7 @@ fn record_duplicates(options: &mut WriteOptions, duplicates: &[String]) {
 /// 400 with line and column, or if there is not exactly one document.
 pub(super) fn yaml(body: &[u8], options: &mut WriteOptions) -> Result<Value, Status> {
     let reservation = shares::admit_yaml(body)?;
-    let mut documents = strict::parse_yaml_documents(body).into_iter();
+    let mut documents = run_parser(body, strict::parse_yaml_documents).into_iter();
     drop(reservation);
 
     match (documents.next(), documents.next()) {

@@ -78,6 +78,7 @@ impl Server {
             feeds: Arc::default(),
             revocations: super::revocation::Revocations::default(),
             aggregator: crate::aggregate::Aggregator::default(),
+            discovery: super::discovery::Discovery::default(),
             openapi: super::openapi::OpenApi::default(),
             shutdown: CancellationToken::new(),
             instance_id: instance_id(&address),

@@ -1,6 +1,5 @@
 //! Handlers of the write verbs: translate bodies and queries into calls of the write path.
 
-use super::discovery::supports_delete_collection;
 use super::handler::{Handler, RequestContext};
 use super::options::{delete_options, is_apply, write_options};
 use super::render::{self, RenderOptions};
@@ -9,6 +8,7 @@ use super::resources::Verb;
 use super::response::{self, HttpResponse, with_warnings};
 use super::verbs::{filter, list_query, render_options, render_options_for};
 use crate::auth::Attributes;
+use crate::catalog::supports_delete_collection;
 use crate::read;
 use crate::write::{
     Binding, Caller, DeleteOptions, PatchKind, Target, Warnings, WriteOptions, delete_all, request_time,

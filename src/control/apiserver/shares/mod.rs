@@ -10,7 +10,7 @@ mod response;
 
 pub(crate) use account::{Permit, RequestKind, Reservation, Shares};
 pub(crate) use input::{admit_body, admit_decoded, admit_json, admit_yaml, count_values, max_values};
-pub(crate) use planning::PlanningSlots;
+pub(crate) use planning::{PlanningScope, PlanningSlots};
 pub(crate) use response::STALL_TIMEOUT;
 
 use crate::auth::{Access, Attributes, Decision, UserInfo};

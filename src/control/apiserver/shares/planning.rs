@@ -1,36 +1,59 @@
-//! Keeps the planning of tenants' writes off the runtime's workers, which also serve node streams and renew the virtual IP.
+//! Keeps the planning of expensive writes off the runtime's workers, which also serve node streams and renew the virtual IP.
 
 use super::is_tenant;
+use crate::blocking::off_workers;
+use crate::write::Target;
+use raftsman_resources::crd;
 use raftsman_state::View;
-use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// One slot per CPU, which bounds the threads and the memory of tenants' plans.
-pub(crate) struct PlanningSlots(Semaphore);
+/// What a write is to, as far as that decides where it is planned.
+#[derive(Clone, Copy)]
+pub(crate) enum PlanningScope<'a> {
+    /// Empty for a cluster-scoped object.
+    Namespace(&'a str),
+    /// CRDs often have a megabyte of schemas, and are installed by the dozen.
+    Crds,
+}
 
-/// Empty for a write outside tenants, which is planned on its worker.
+impl<'a> From<&'a Target> for PlanningScope<'a> {
+    fn from(target: &'a Target) -> Self {
+        if target.info().group == crd::GROUP { Self::Crds } else { Self::Namespace(&target.namespace) }
+    }
+}
+
+/// One slot per CPU for each, which bounds the threads and the memory of their plans.
+pub(crate) struct PlanningSlots {
+    tenants: Semaphore,
+    crds: Semaphore,
+}
+
+/// Empty for any other write, which is planned on its worker.
 pub(crate) struct PlanningSlot<'a>(Option<SemaphorePermit<'a>>);
 
 impl Default for PlanningSlots {
     fn default() -> Self {
-        Self(Semaphore::new(std::thread::available_parallelism().map_or(1, usize::from)))
+        let cpus = std::thread::available_parallelism().map_or(1, usize::from);
+        Self { tenants: Semaphore::new(cpus), crds: Semaphore::new(cpus) }
     }
 }
 
 impl PlanningSlots {
-    pub(crate) async fn acquire(&self, view: &View, namespace: &str) -> PlanningSlot<'_> {
-        if !is_tenant(view, namespace) || Handle::current().runtime_flavor() != RuntimeFlavor::MultiThread {
-            return PlanningSlot(None);
-        }
+    pub(crate) async fn acquire(&self, view: &View, scope: PlanningScope<'_>) -> PlanningSlot<'_> {
+        let slots = match scope {
+            PlanningScope::Crds => &self.crds,
+            PlanningScope::Namespace(namespace) if is_tenant(view, namespace) => &self.tenants,
+            PlanningScope::Namespace(_) => return PlanningSlot(None),
+        };
 
-        PlanningSlot(self.0.acquire().await.ok())
+        PlanningSlot(slots.acquire().await.ok())
     }
 }
 
 impl PlanningSlot<'_> {
     pub(crate) fn run<T>(self, work: impl FnOnce() -> T) -> T {
         match self.0 {
-            Some(_permit) => tokio::task::block_in_place(work),
+            Some(_permit) => off_workers(work),
             None => work(),
         }
     }
@@ -42,10 +65,11 @@ mod tests {
     use std::time::Duration;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-    async fn other_tasks_run_while_a_tenants_write_is_planned() {
+    async fn other_tasks_run_while_a_crd_is_planned() {
         let write = tokio::spawn(async {
             let slots = PlanningSlots::default();
-            let slot = PlanningSlot(slots.0.try_acquire().ok());
+            let crds = Target::named(crd::GROUP, "v1", "customresourcedefinitions", "", "").unwrap();
+            let slot = slots.acquire(&View::default(), (&crds).into()).await;
 
             let (sender, receiver) = std::sync::mpsc::channel();
             slot.run(|| {

@@ -2,8 +2,9 @@
 
 use crate::admission::AdmissionChain;
 use crate::auth::Access;
+use crate::catalog::Catalog;
 use crate::config::ApiConfig;
-use crate::kinds::ServedKinds;
+use crate::derived::Derived;
 use crate::webhook_client::{PlanError, WebhookRequest, WebhookResponses, WebhookResult};
 use raftsman_apimachinery::time;
 use raftsman_resources::kind::RequestTime;
@@ -57,7 +58,7 @@ pub(super) struct PlanInputs<'a> {
     pub config: &'a ApiConfig,
     pub access: &'a Access,
     pub admission: &'a AdmissionChain,
-    pub served: &'a ServedKinds,
+    pub catalog: &'a Derived<Catalog>,
 }
 
 impl PlanInputs<'_> {
@@ -68,11 +69,11 @@ impl PlanInputs<'_> {
         request: &RequestInputs,
         planner: impl FnOnce(&WriteContext<'_>) -> T,
     ) -> T {
-        let kinds = self.served.at(view);
+        let catalog = self.catalog.at(view);
 
         planner(&WriteContext {
             view,
-            kinds: &kinds,
+            kinds: &catalog.kinds,
             request_time: &request.time,
             request_uid: &request.uid,
             config: self.config,

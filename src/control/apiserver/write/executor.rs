@@ -6,7 +6,7 @@ use super::batcher::WriteBatcher;
 use super::context::{PlanInputs, RequestInputs, WriteContext};
 use super::errors::{leadership_lost, store_error};
 use super::plan::{Change, Plan, WriteResult, key_of};
-use crate::shares::PlanningSlots;
+use crate::shares::{PlanningScope, PlanningSlots};
 use crate::webhook_client::{PlanError, WebhookClient};
 use raftsman_apimachinery::status::Status;
 use raftsman_state::store::Store;
@@ -21,7 +21,7 @@ const MAX_WEBHOOK_CALLS: usize = 1000;
 
 /// Does the I/O of writes, so that planners need none. It knows nothing of kinds or verbs.
 ///
-/// The executor owns what concurrent writes compete for: the slots in which tenants' writes are planned, the locks of
+/// The executor owns what concurrent writes compete for: the slots in which expensive writes are planned, the locks of
 /// contended keys, and the queues of proposals. Everything about a single write lives in the future of
 /// [`execute`](Self::execute).
 ///
@@ -72,9 +72,9 @@ impl Executor {
         }
     }
 
-    /// Runs CPU-heavy work for a write to `namespace`, such as decoding its body, where a planner would run.
-    pub(super) async fn run_in_slot<T>(&self, namespace: &str, work: impl FnOnce() -> T) -> T {
-        let slot = self.planning_slots.acquire(&self.store.view(), namespace).await;
+    /// Runs CPU-heavy work for a write, such as decoding its body, where a planner would run.
+    pub(super) async fn run_in_slot<T>(&self, scope: PlanningScope<'_>, work: impl FnOnce() -> T) -> T {
+        let slot = self.planning_slots.acquire(&self.store.view(), scope).await;
         slot.run(work)
     }
 
@@ -83,7 +83,7 @@ impl Executor {
         &self,
         inputs: PlanInputs<'_>,
         caller: &Caller,
-        namespace: &str,
+        scope: PlanningScope<'_>,
         dry_run: bool,
         mut planner: impl FnMut(&WriteContext<'_>) -> Result<Plan, PlanError>,
     ) -> Result<WriteResult, Status> {
@@ -94,7 +94,7 @@ impl Executor {
         let mut key_lock = None;
 
         while conflicts < MAX_CONFLICTS {
-            let slot = self.planning_slots.acquire(&view, namespace).await;
+            let slot = self.planning_slots.acquire(&view, scope).await;
             let planned = inputs.with_context(&view, &request, |ctx| slot.run(|| planner(ctx)));
 
             let unconfirmed = match planned {

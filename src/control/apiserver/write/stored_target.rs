@@ -23,8 +23,7 @@ pub(super) fn stored_target(view: &View, kinds: &Kinds, key: &Key) -> Result<Tar
 
     let group = key.resource.group();
     let plural = key.resource.plural();
-    let served = kinds.all().iter().find(|kind| kind.info().group == group && kind.info().plural == plural);
-    let kind = match served {
+    let kind = match kinds.find_version(group, plural, |_| true) {
         Some(kind) => kind.clone(),
         None => {
             let object = view.get(key).ok_or_else(|| Status::not_found(group, plural, key.name()))?;

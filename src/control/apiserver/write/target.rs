@@ -52,8 +52,8 @@ impl Target {
 
     /// The store's name for the kind.
     pub fn resource(&self) -> Resource {
-        let stored = self.kind.stored_as().map_or_else(|| self.kind.info(), Strategy::info);
-        Resource::new(stored.group, stored.plural)
+        let [group, plural] = self.kind.stored_resource();
+        Resource::new(group, plural)
     }
 
     /// The store's key of the object.

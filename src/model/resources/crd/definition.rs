@@ -2,8 +2,9 @@
 //!
 //! Mirrors Kubernetes' `staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/customresource_handler.go`.
 
+use super::CustomKind;
 use super::column::PrinterColumn;
-use super::{CustomKind, Structural};
+use super::version_schema::VersionSchema;
 use crate::kind::{KindInfo, ScalePaths, Strategy, Subresource, intern, intern_all};
 use raftsman_api::version::Priority;
 use raftsman_apimachinery::jsonpath::Template;
@@ -28,6 +29,17 @@ pub fn is_reserved(group: &str, plural: &str) -> bool {
 
 /// One kind per served version; none until the CRD is established. `revision` is the CRD's.
 pub fn served_kinds(crd: &Value, revision: u64) -> Vec<Arc<dyn Strategy>> {
+    let schema_of = |version: &Value| {
+        let schema = version.at("schema.openAPIV3Schema").clone();
+        VersionSchema::new(move || schema.clone())
+    };
+    let schemas: Vec<_> = crd.list("spec.versions").iter().map(schema_of).collect();
+
+    custom_kinds(crd, &schemas, revision).into_iter().map(|kind| kind as Arc<dyn Strategy>).collect()
+}
+
+/// See [`served_kinds`]. `schemas` has an entry for each version, and those in `crd` are not read.
+pub(super) fn custom_kinds(crd: &Value, schemas: &[Arc<VersionSchema>], revision: u64) -> Vec<Arc<CustomKind>> {
     // A stored CRD may have a reserved name, and a client may write one to the status.
     if !meta::condition_is_true(crd, "Established")
         || is_reserved(crd.text("spec.group"), crd.text("status.acceptedNames.plural"))
@@ -35,25 +47,32 @@ pub fn served_kinds(crd: &Value, revision: u64) -> Vec<Arc<dyn Strategy>> {
         return Vec::new();
     }
 
-    let versions = crd.list("spec.versions");
-    let storage = versions.iter().find(|version| version.flag("storage"));
-    let Some(storage) = storage.map(|version| Arc::new(build_kind(crd, version, None, revision))) else {
+    let versions = crd.list("spec.versions").iter().zip(schemas);
+    let storage = versions.clone().find(|(version, _)| version.flag("storage"));
+    let Some(storage) = storage.map(|(version, schema)| Arc::new(build_kind(crd, version, schema, None, revision)))
+    else {
         return Vec::new();
     };
 
-    let served = versions.iter().filter(|version| version.flag("served"));
+    let served = versions.filter(|(version, _)| version.flag("served"));
     served
-        .map(|version| -> Arc<dyn Strategy> {
+        .map(|(version, schema)| {
             if version.flag("storage") {
                 storage.clone()
             } else {
-                Arc::new(build_kind(crd, version, Some(storage.clone()), revision))
+                Arc::new(build_kind(crd, version, schema, Some(storage.clone()), revision))
             }
         })
         .collect()
 }
 
-fn build_kind(crd: &Value, version: &Value, storage: Option<Arc<CustomKind>>, crd_revision: u64) -> CustomKind {
+fn build_kind(
+    crd: &Value,
+    version: &Value,
+    schema: &Arc<VersionSchema>,
+    storage: Option<Arc<CustomKind>>,
+    crd_revision: u64,
+) -> CustomKind {
     let names = crd.at("status.acceptedNames");
     let subresources: &[Subresource] = match (version.has("subresources.status"), version.has("subresources.scale")) {
         (true, true) => &[Subresource::Status, Subresource::Scale],
@@ -92,10 +111,7 @@ fn build_kind(crd: &Value, version: &Value, storage: Option<Arc<CustomKind>>, cr
 
     CustomKind {
         info,
-        schema: Structural::for_resource(
-            version.map("schema.openAPIV3Schema").map(|_| version.at("schema.openAPIV3Schema")),
-        ),
-        metadata_schema: Structural::for_metadata(version.at("schema.openAPIV3Schema")),
+        schema: schema.clone(),
         columns: PrinterColumn::for_version(version),
         selectable_names: selectable.iter().map(|(name, _)| *name).collect(),
         selectable,

@@ -7,7 +7,8 @@
 
 use super::column::PrinterColumn;
 use super::rules::{self, RuleSet};
-use super::{Structural, normalize, validator};
+use super::version_schema::VersionSchema;
+use super::{normalize, validator};
 use crate::kind::{
     ChangeCauses, Decoded, DeletionGrace, KindInfo, RequestTime, ScalePaths, Schema, Strategy, Subresource,
     server_metadata,
@@ -26,9 +27,7 @@ const NO_FIELD: &str = "<nil>";
 
 pub struct CustomKind {
     pub(super) info: KindInfo,
-    pub(super) schema: Structural,
-    /// The schema's constraints on `metadata`.
-    pub(super) metadata_schema: Structural,
+    pub(super) schema: Arc<VersionSchema>,
     pub(super) columns: Vec<PrinterColumn>,
     /// Selectable fields and their JSONPaths.
     pub(super) selectable: Vec<(&'static str, Option<Template>)>,
@@ -66,7 +65,7 @@ impl CustomKind {
     /// Whether stored JSON lacks a status that has a default. A create removes the status after defaulting, so the default
     /// is applied on read, as upstream does.
     fn needs_status_default(&self, json: &[u8]) -> bool {
-        let has_default = self.schema.fields.get("status").is_some_and(|status| status.default.is_some());
+        let has_default = self.schema.root().fields.get("status").is_some_and(|status| status.default.is_some());
         if !has_default {
             return false;
         }
@@ -83,7 +82,7 @@ impl CustomKind {
 
     /// Validates the changed parts of an object against the schema, without its rules.
     fn validate_schema(&self, object: &Value, old: Option<&Value>, subresource: Option<Subresource>) -> Vec<Cause> {
-        let violations = validator::validate_changes(&self.schema, object, old);
+        let violations = validator::validate_changes(self.schema.root(), object, old);
 
         // Upstream validates a status on its own, and without its embedded resources.
         let is_status = subresource == Some(Subresource::Status);
@@ -93,7 +92,8 @@ impl CustomKind {
         }
 
         // An object that has duplicates already may be changed without removing them.
-        let has_duplicates = |old: &Value| !validator::validate_changes(&self.schema, old, None).duplicates.is_empty();
+        let has_duplicates =
+            |old: &Value| !validator::validate_changes(self.schema.root(), old, None).duplicates.is_empty();
         if !violations.duplicates.is_empty() && !old.is_some_and(has_duplicates) {
             causes.extend(violations.duplicates);
         }
@@ -105,7 +105,7 @@ impl CustomKind {
     }
 
     fn validate_rules(&self, object: &Value, old: Option<&Value>, set: RuleSet) -> Vec<Cause> {
-        with_default_field(rules::validate(&self.schema, object, old, "", set), NO_FIELD)
+        with_default_field(rules::validate(self.schema.root(), object, old, "", set), NO_FIELD)
     }
 
     /// The fields behind the scale subresource must fit a `Scale`, whatever the schema allows.
@@ -188,7 +188,7 @@ impl Strategy for CustomKind {
     }
 
     fn schema(&self) -> Schema<'_> {
-        Schema::Custom(&self.schema)
+        Schema::Custom(self.schema.root())
     }
 
     fn stored_as(&self) -> Option<&dyn Strategy> {
@@ -220,8 +220,8 @@ impl Strategy for CustomKind {
         }
         set(&mut object, "apiVersion", version);
         // Readers of the storage version get the stored bytes, without another pass of pruning and defaulting.
-        normalize::prune(&storage.schema, &mut object, "", &mut Vec::new());
-        normalize::apply_defaults(&storage.schema, &mut object);
+        normalize::prune(storage.schema.root(), &mut object, "", &mut Vec::new());
+        normalize::apply_defaults(storage.schema.root(), &mut object);
         object
     }
 
@@ -232,8 +232,8 @@ impl Strategy for CustomKind {
         }
         let mut object: Value = serde_json::from_slice(json).ok()?;
         set(&mut object, "apiVersion", self.info.api_version());
-        normalize::prune(&self.schema, &mut object, "", &mut Vec::new());
-        normalize::apply_defaults(&self.schema, &mut object);
+        normalize::prune(self.schema.root(), &mut object, "", &mut Vec::new());
+        normalize::apply_defaults(self.schema.root(), &mut object);
         Some(object)
     }
 
@@ -258,15 +258,15 @@ impl Strategy for CustomKind {
             object["metadata"] = Value::Object(Map::new());
         }
 
-        normalize::decode_metadata(&self.schema, &mut object, "", &mut unknown)?;
-        normalize::prune(&self.schema, &mut object, "", &mut unknown);
+        normalize::decode_metadata(self.schema.root(), &mut object, "", &mut unknown)?;
+        normalize::prune(self.schema.root(), &mut object, "", &mut unknown);
         normalize::normalize_numbers(&mut object);
 
         Ok(Decoded { object, unknown })
     }
 
     fn default(&self, object: &mut Value) {
-        normalize::apply_defaults(&self.schema, object);
+        normalize::apply_defaults(self.schema.root(), object);
     }
 
     fn prepare_create(&self, object: &mut Value, time: &RequestTime) {
@@ -311,19 +311,19 @@ impl Strategy for CustomKind {
         let mut causes = self.validate_schema(object, None, None);
         // Names are immutable, so they are validated only on create.
         causes.extend(with_default_field(
-            validator::validate_value(&self.metadata_schema, metadata, "metadata"),
+            validator::validate_value(self.schema.metadata(), metadata, "metadata"),
             NO_FIELD,
         ));
 
         if !rules::may_run_after(&causes) {
-            causes.extend((self.schema.has_rules || self.metadata_schema.has_rules).then(rules_skipped));
+            causes.extend((self.schema.root().has_rules || self.schema.metadata().has_rules).then(rules_skipped));
             return causes;
         }
 
         // Transition rules with `optionalOldSelf` also apply on create.
         for set in [RuleSet::Plain, RuleSet::Transition] {
             causes.extend(self.validate_rules(object, None, set));
-            causes.extend(rules::validate(&self.metadata_schema, metadata, None, "metadata", set));
+            causes.extend(rules::validate(self.schema.metadata(), metadata, None, "metadata", set));
         }
         causes
     }
@@ -337,7 +337,7 @@ impl Strategy for CustomKind {
 
         let mut causes = self.validate_schema(object, Some(old), subresource);
         if !rules::may_run_after(&causes) {
-            causes.extend(self.schema.has_rules.then(rules_skipped));
+            causes.extend(self.schema.root().has_rules.then(rules_skipped));
             return ChangeCauses { object: causes, update: meta_validation::validate_update(object, old) };
         }
 

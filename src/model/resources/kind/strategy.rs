@@ -93,6 +93,12 @@ pub trait Strategy: Send + Sync + 'static {
         None
     }
 
+    /// The group and plural under which objects are stored.
+    fn stored_resource(&self) -> [&'static str; 2] {
+        let stored = self.stored_as().map_or_else(|| self.info(), Strategy::info);
+        [stored.group, stored.plural]
+    }
+
     /// Whether this is the storage version.
     fn is_stored(&self) -> bool {
         self.stored_as().is_none()

@@ -213,8 +213,8 @@ impl<K: Kind> Strategy for Typed<K> {
     }
 
     /// Called while the registry is being built, so it must not look up the storage version.
-    fn is_stored(&self) -> bool {
-        K::STORED_AS.is_none()
+    fn stored_resource(&self) -> [&'static str; 2] {
+        K::STORED_AS.map_or([K::INFO.group, K::INFO.plural], |[group, _, plural]| [group, plural])
     }
 
     fn to_stored(&self, object: Value) -> Value {

@@ -42,7 +42,7 @@ impl RequestLabels {
     pub(crate) fn for_resource(verb: &'static str, kinds: &Kinds, path: &ResourcePath, headers: &HeaderMap) -> Self {
         let Some((info, subresource)) = served_route(kinds, path) else {
             // Otherwise any user could create series for each combination of resource, subresource, scope and verb.
-            let plural = kinds.all().iter().map(|kind| kind.info().plural).find(|plural| *plural == path.plural);
+            let plural = kinds.all().map(|kind| kind.info().plural).find(|plural| *plural == path.plural);
             return Self::unscoped(verb, plural.unwrap_or("other"));
         };
 
@@ -64,7 +64,7 @@ impl RequestLabels {
         if !self.scope.is_empty() {
             return kinds.by_resource(self.group, self.version, self.resource).is_some();
         }
-        matches!(self.resource, "" | "other") || kinds.all().iter().any(|kind| kind.info().plural == self.resource)
+        matches!(self.resource, "" | "other") || kinds.all().any(|kind| kind.info().plural == self.resource)
     }
 
     fn kubernetes_verb(&self) -> &'static str {

@@ -12,11 +12,12 @@ use super::template::TemplateCache;
 use super::{Caller, Target};
 use crate::admission::{AdmissionChain, AdmissionPlugin, built_in};
 use crate::auth::Access;
+use crate::catalog::Catalog;
 use crate::config::ApiConfig;
+use crate::derived::Derived;
 use crate::http::Metrics;
-use crate::kinds::ServedKinds;
 use crate::read::VersionConverter;
-use crate::shares::Shares;
+use crate::shares::{PlanningScope, Shares};
 use crate::webhook_client::{NoopWebhookClient, PlanError, WebhookClient};
 use raftsman_apimachinery::status::Status;
 use raftsman_resources::registry::Kinds;
@@ -49,7 +50,7 @@ pub struct Api {
     config: ApiConfig,
     access: Access,
     admission: AdmissionChain,
-    served: ServedKinds,
+    catalog: Derived<Catalog>,
     templates: TemplateCache,
     migration: TemplateMigration,
     executor: Executor,
@@ -89,7 +90,7 @@ impl Api {
             config,
             access,
             admission,
-            served: ServedKinds::default(),
+            catalog: Catalog::derived(),
             templates: TemplateCache::default(),
             migration: TemplateMigration::default(),
             executor,
@@ -109,7 +110,11 @@ impl Api {
 
     /// The kinds served in a view, including custom resources.
     pub fn kinds(&self, view: &View) -> Arc<Kinds> {
-        self.served.at(view)
+        self.catalog(view).kinds.clone()
+    }
+
+    pub(crate) fn catalog(&self, view: &View) -> Arc<Catalog> {
+        self.catalog.at(view)
     }
 
     /// The target through which to write the object at a key of the store.
@@ -153,16 +158,16 @@ impl Api {
     }
 
     pub(super) fn plan_inputs(&self) -> PlanInputs<'_> {
-        PlanInputs { config: &self.config, access: &self.access, admission: &self.admission, served: &self.served }
+        PlanInputs { config: &self.config, access: &self.access, admission: &self.admission, catalog: &self.catalog }
     }
 
     fn execute(
         &self,
         caller: &Caller,
-        namespace: &str,
+        scope: PlanningScope<'_>,
         dry_run: bool,
         planner: impl FnMut(&WriteContext<'_>) -> Result<Plan, PlanError>,
     ) -> impl Future<Output = Result<WriteResult, Status>> {
-        self.executor.execute(self.plan_inputs(), caller, namespace, dry_run, planner)
+        self.executor.execute(self.plan_inputs(), caller, scope, dry_run, planner)
     }
 }

@@ -2,6 +2,7 @@
 
 use super::Api;
 use crate::admission::Operation;
+use crate::shares::PlanningScope;
 use crate::write::admit::Admit;
 use crate::write::apply::Apply;
 use crate::write::bind::Bind;
@@ -35,14 +36,14 @@ impl Api {
         self.migration.before_write(&*self.store, target).await?;
 
         let request = WriteRequest { caller, target, options };
-        let namespace = &target.namespace;
+        let scope = target.into();
 
         let written = if template::is_eligible(request, &json) {
             let create = TemplateCreate::new(request, json);
-            self.execute(caller, namespace, options.dry_run, |ctx| create.plan(ctx, &self.templates)).await?
+            self.execute(caller, scope, options.dry_run, |ctx| create.plan(ctx, &self.templates)).await?
         } else {
-            let create = self.executor.run_in_slot(namespace, || Create::new(request, json)).await?;
-            self.execute(caller, namespace, options.dry_run, |ctx| create.plan(ctx)).await?
+            let create = self.executor.run_in_slot(scope, || Create::new(request, json)).await?;
+            self.execute(caller, scope, options.dry_run, |ctx| create.plan(ctx)).await?
         };
 
         Ok(written.object)
@@ -79,8 +80,9 @@ impl Api {
     ) -> Result<(Arc<Object>, bool), Status> {
         self.migration.before_write(&*self.store, target).await?;
 
-        let mut replace = Replace::new(WriteRequest { caller, target, options }, json)?;
-        let written = self.execute(caller, &target.namespace, options.dry_run, |ctx| replace.plan(ctx)).await?;
+        let request = WriteRequest { caller, target, options };
+        let mut replace = self.executor.run_in_slot(target.into(), || Replace::new(request, json)).await?;
+        let written = self.execute(caller, target.into(), options.dry_run, |ctx| replace.plan(ctx)).await?;
 
         Ok((written.object, replace.creates()))
     }
@@ -102,7 +104,7 @@ impl Api {
 
         let options = WriteOptions::default();
         let mut modify = Modify::new(WriteRequest { caller, target, options: &options }, change);
-        let written = self.execute(caller, &target.namespace, options.dry_run, |ctx| modify.plan(ctx)).await?;
+        let written = self.execute(caller, target.into(), options.dry_run, |ctx| modify.plan(ctx)).await?;
 
         Ok(written.object)
     }
@@ -123,7 +125,7 @@ impl Api {
 
         let options = WriteOptions::default();
         let mut modify = Modify::new(WriteRequest { caller, target, options: &options }, change);
-        let written = self.execute(caller, &target.namespace, options.dry_run, |ctx| modify.plan_abridged(ctx)).await?;
+        let written = self.execute(caller, target.into(), options.dry_run, |ctx| modify.plan_abridged(ctx)).await?;
 
         Ok(written.object)
     }
@@ -144,9 +146,8 @@ impl Api {
         self.migration.before_write(&*self.store, target).await?;
 
         let request = WriteRequest { caller, target, options };
-        let written = self
-            .execute(caller, &target.namespace, options.dry_run, |ctx| plan_patch(ctx, request, kind, body))
-            .await?;
+        let written =
+            self.execute(caller, target.into(), options.dry_run, |ctx| plan_patch(ctx, request, kind, body)).await?;
 
         Ok(written.object)
     }
@@ -166,8 +167,9 @@ impl Api {
     ) -> Result<(Arc<Object>, bool), Status> {
         self.migration.before_write(&*self.store, target).await?;
 
-        let mut apply = Apply::new(WriteRequest { caller, target, options }, config)?;
-        let written = self.execute(caller, &target.namespace, options.dry_run, |ctx| apply.plan(ctx)).await?;
+        let request = WriteRequest { caller, target, options };
+        let mut apply = self.executor.run_in_slot(target.into(), || Apply::new(request, config)).await?;
+        let written = self.execute(caller, target.into(), options.dry_run, |ctx| apply.plan(ctx)).await?;
 
         Ok((written.object, apply.creates()))
     }
@@ -179,7 +181,7 @@ impl Api {
     /// 403 (immortal namespaces), 404, 409 (preconditions), and store errors.
     pub async fn delete(&self, caller: &Caller, target: &Target, options: &DeleteOptions) -> Result<Deleted, Status> {
         let written = self
-            .execute(caller, &target.namespace, options.dry_run, |ctx| plan_delete(ctx, caller, target, options))
+            .execute(caller, target.into(), options.dry_run, |ctx| plan_delete(ctx, caller, target, options))
             .await?;
 
         Ok(Deleted { object: written.object, removed: written.removed })
@@ -199,7 +201,8 @@ impl Api {
         options: &WriteOptions,
     ) -> Result<Arc<Object>, Status> {
         let bind = Bind::new(caller, namespace, name, binding, options)?;
-        let written = self.execute(caller, namespace, options.dry_run, |ctx| bind.plan(ctx)).await?;
+        let written =
+            self.execute(caller, PlanningScope::Namespace(namespace), options.dry_run, |ctx| bind.plan(ctx)).await?;
 
         Ok(written.object)
     }
@@ -217,7 +220,7 @@ impl Api {
         options: &DeleteOptions,
     ) -> Result<Arc<Object>, Status> {
         let evict = Evict::new(caller, target, body, options);
-        let written = self.execute(caller, &target.namespace, options.dry_run, |ctx| evict.plan(ctx)).await?;
+        let written = self.execute(caller, target.into(), options.dry_run, |ctx| evict.plan(ctx)).await?;
 
         Ok(written.object)
     }
@@ -247,7 +250,7 @@ impl Api {
     ) -> Result<Value, Status> {
         let WriteRequest { caller, target, options } = request;
         let mut admit = Admit::new(request, operation, body);
-        self.execute(caller, &target.namespace, options.dry_run, |ctx| admit.plan(ctx)).await?;
+        self.execute(caller, target.into(), options.dry_run, |ctx| admit.plan(ctx)).await?;
 
         Ok(admit.into_admitted())
     }
