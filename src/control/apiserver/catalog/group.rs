@@ -2,6 +2,7 @@
 //!
 //! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/endpoints/discovery/version.go`.
 
+use super::openapi::{CustomV3, Fragments};
 use super::resource::{self, DiscoveryEntry};
 use bytes::Bytes;
 use raftsman_resources::crd::CustomKind;
@@ -11,12 +12,21 @@ use std::sync::Arc;
 
 /// A served version of a CRD, with its parts of the documents.
 pub(super) struct PublishedKind {
+    /// May be of another revision of the CRD with the same digest.
+    pub kind: Arc<CustomKind>,
+    pub crd_digest: [u8; 32],
+    pub fragments: Fragments,
     discovery: DiscoveryEntry,
 }
 
 impl PublishedKind {
-    pub(super) fn new(kind: &Arc<CustomKind>) -> Self {
-        Self { discovery: DiscoveryEntry::of_kind(&**kind) }
+    pub(super) fn new(kind: &Arc<CustomKind>, crd_digest: [u8; 32]) -> Self {
+        Self {
+            kind: kind.clone(),
+            crd_digest,
+            fragments: Fragments::new(),
+            discovery: DiscoveryEntry::of_kind(&**kind),
+        }
     }
 }
 
@@ -29,6 +39,8 @@ pub(crate) struct GroupVersion {
     pub resource_list: Bytes,
     /// The `APIVersionDiscovery` for aggregated discovery, as JSON.
     pub aggregated: String,
+    /// `None` if it has only built-in resources.
+    pub(super) custom_v3: Option<CustomV3>,
 }
 
 impl Group {
@@ -44,14 +56,17 @@ impl Group {
 
         let versions: BTreeMap<_, _> = by_version
             .into_iter()
-            .map(|(version, entries)| (version, GroupVersion::new(name, version, entries)))
+            .map(|(version, entries)| (version, GroupVersion::new(name, version, entries, custom)))
             .collect();
         (!versions.is_empty()).then_some(Self { versions })
     }
 }
 
 impl GroupVersion {
-    fn new(group: &str, version: &str, mut entries: Vec<&DiscoveryEntry>) -> Self {
+    fn new(group: &str, version: &str, mut entries: Vec<&DiscoveryEntry>, custom: &[&Arc<PublishedKind>]) -> Self {
+        let own_kinds = custom.iter().filter(|kind| kind.discovery.version == version).copied().cloned();
+        let custom_v3 = CustomV3::new(group, version, own_kinds.collect());
+
         // `kubectl get all` prints kinds in this order.
         entries.sort_by_key(|entry| entry.plural);
 
@@ -68,6 +83,7 @@ impl GroupVersion {
         Self {
             resource_list: resource_list.into(),
             aggregated: format!(r#"{{"freshness":"Current","resources":[{aggregated}],"version":{version}}}"#),
+            custom_v3,
         }
     }
 }

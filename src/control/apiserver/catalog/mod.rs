@@ -5,6 +5,7 @@
 //! the names and versions alone, such as a new label, keeps every document.
 
 mod group;
+mod openapi;
 mod resource;
 #[cfg(test)]
 mod tests;
@@ -37,11 +38,12 @@ pub(crate) struct Catalog {
 pub(crate) struct Documents {
     /// The core group has the empty name.
     pub groups: PersistentMap<&'static str, Group>,
+    openapi: openapi::Combined,
 }
 
 impl Documents {
     fn new(groups: PersistentMap<&'static str, Group>) -> Arc<Self> {
-        Arc::new(Self { groups })
+        Arc::new(Self { groups, openapi: openapi::Combined::default() })
     }
 
     pub(crate) fn group_version(&self, group: &str, version: &str) -> Option<&GroupVersion> {
@@ -65,7 +67,7 @@ impl Crd {
 
         let published = match previous.filter(|previous| previous.served.digest == served.digest) {
             Some(previous) => previous.published.clone(),
-            None => served.kinds.iter().map(|kind| Arc::new(PublishedKind::new(kind))).collect(),
+            None => served.kinds.iter().map(|kind| Arc::new(PublishedKind::new(kind, served.digest))).collect(),
         };
 
         Some(Self { group: served.kinds.first()?.info().group, served, published })

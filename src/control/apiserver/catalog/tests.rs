@@ -41,6 +41,8 @@ fn any_crd(rng: &mut StdRng) -> Stored {
 
 #[test]
 fn kinds_and_documents_agree_with_a_rebuild() {
+    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+
     assert_agrees_with_rebuild(Catalog::derived, any_crd, |derived, view| {
         let catalog = derived.at(view);
 
@@ -56,7 +58,12 @@ fn kinds_and_documents_agree_with_a_rebuild() {
         let documents: Vec<_> =
             versions.map(|version| (version.resource_list.clone(), version.aggregated.clone())).collect();
 
-        (kinds, documents)
+        let openapi = runtime.block_on(async {
+            let documents = &catalog.documents;
+            (documents.openapi_v3_index().await.unwrap(), documents.openapi_v3("apis/example.com/v1").await.unwrap())
+        });
+
+        (kinds, documents, openapi)
     });
 }
 

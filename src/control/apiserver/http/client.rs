@@ -64,7 +64,6 @@ pub(super) async fn client_with_api(api: Arc<Api>, store: Arc<MemoryStore>) -> C
         revocations: super::revocation::Revocations::default(),
         aggregator: crate::aggregate::Aggregator::default(),
         discovery: super::discovery::Discovery::default(),
-        openapi: super::openapi::OpenApi::default(),
         shutdown: CancellationToken::new(),
         address: "127.0.0.1:6443".to_owned(),
         instance_id: instance_id("127.0.0.1:6443"),

@@ -11,7 +11,7 @@ use raftsman_apimachinery::status::Status;
 use raftsman_resources::kind::Column;
 use serde_json::{Value, json};
 
-pub(super) const PLURAL: &str = "componentstatuses";
+pub(crate) const PLURAL: &str = "componentstatuses";
 
 const fn column(name: &'static str, format: &'static str, description: &'static str) -> Column {
     Column { name, kind: "string", format, priority: 0, description }

@@ -6,8 +6,8 @@
 use super::etag::Tagged;
 use super::handler::Handler;
 use crate::aggregate::{ApiService, local_group_priority};
-use crate::catalog::{Documents, Group, GroupVersion};
-use crate::derived::ByName;
+use crate::catalog::{Group, GroupVersion};
+use crate::derived::{ByName, PersistentMap};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use raftsman_api::version::Priority;
@@ -61,7 +61,7 @@ type Latest<T> = Mutex<Option<Arc<T>>>;
 
 /// The local and the aggregated groups of one view.
 struct Sources {
-    local: Arc<Documents>,
+    local: PersistentMap<&'static str, Group>,
     services: Arc<ByName<ApiService>>,
 }
 
@@ -81,8 +81,8 @@ impl Discovery {
     /// The `APIGroupDiscoveryList` at `/api`.
     pub(super) fn aggregated_core(&self, handler: &Handler, version: DiscoveryVersion) -> Tagged {
         let build = || {
-            let sources = Sources::of(handler);
-            let versions = sources.local.group_version("", "v1").map(|core| core.aggregated.as_str());
+            let catalog = handler.api.catalog(&handler.api.store().view());
+            let versions = catalog.documents.group_version("", "v1").map(|core| core.aggregated.as_str());
             discovery_list(version, &format!(r#"{{"metadata":{{}},"versions":[{}]}}"#, versions.unwrap_or_default()))
         };
 
@@ -131,7 +131,7 @@ pub(super) fn core_versions(address: &str) -> Value {
 pub(super) fn group(handler: &Handler, name: &str) -> Option<Value> {
     let sources = Sources::of(handler);
     let services = sources.services.values().filter(|service| service.group == name);
-    let listed = ListedGroup::new(name, sources.local.groups.get(name).filter(|_| !name.is_empty()), services)?;
+    let listed = ListedGroup::new(name, sources.local.get(name).filter(|_| !name.is_empty()), services)?;
 
     let mut group = listed.legacy();
     group["kind"] = "APIGroup".into();
@@ -150,24 +150,24 @@ fn discovery_list(version: DiscoveryVersion, items: &str) -> Tagged {
 impl Sources {
     fn of(handler: &Handler) -> Self {
         let view = handler.api.store().view();
-        Self { local: handler.api.catalog(&view).documents.clone(), services: handler.aggregator.all(&view) }
+        Self { local: handler.api.catalog(&view).documents.groups.clone(), services: handler.aggregator.all(&view) }
     }
 
     fn is_same(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.local, &other.local) && Arc::ptr_eq(&self.services, &other.services)
+        self.local.ptr_eq(&other.local) && Arc::ptr_eq(&self.services, &other.services)
     }
 
     /// All groups but the core group, by priority and name. Clients resolve a name without a group, such as
     /// `networkpolicies`, to the first group that has it, so a CRD must not precede a built-in kind.
     fn groups(&self) -> Vec<ListedGroup<'_>> {
-        let local_names = self.local.groups.keys().map(|name| (*name, Vec::new()));
+        let local_names = self.local.keys().map(|name| (*name, Vec::new()));
         let mut services: BTreeMap<&str, Vec<&ApiService>> = local_names.collect();
         for service in self.services.values() {
             services.entry(&service.group).or_default().push(service);
         }
         services.remove("");
 
-        let listed = |(name, services)| ListedGroup::new(name, self.local.groups.get(name), services);
+        let listed = |(name, services)| ListedGroup::new(name, self.local.get(name), services);
         let mut groups: Vec<ListedGroup<'_>> = services.into_iter().filter_map(listed).collect();
         groups.sort_by_key(|group| Reverse(group.priority));
         groups

@@ -8,7 +8,7 @@ use sha2::{Digest as _, Sha256};
 use std::fmt::Write as _;
 
 /// A serialized document and its entity tag. Cloning is O(1).
-#[derive(Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Tagged {
     etag: Option<HeaderValue>,
     body: Bytes,

@@ -67,7 +67,6 @@ pub(crate) struct Handler {
     pub revocations: Revocations,
     pub aggregator: Aggregator,
     pub discovery: Discovery,
-    pub openapi: openapi::OpenApi,
     /// Cancelled on shutdown: watches end and `/readyz` fails.
     pub shutdown: CancellationToken,
     /// The `host:port` at which clients reach this server.
@@ -421,10 +420,10 @@ impl Handler {
             Path::TokenIssuer => {
                 response::json(200, &self.api.access().tokens().ok_or_else(not_found)?.discovery(&self.address))
             }
-            Path::OpenApiV2 => self.openapi.v2(&self.api, headers)?,
-            Path::OpenApiV3 => self.openapi.v3_index(&self.api, headers),
+            Path::OpenApiV2 => openapi::v2(&self.api, headers).await?,
+            Path::OpenApiV3 => openapi::v3_index(&self.api, headers).await?,
             Path::OpenApiV3Document(name) => {
-                self.openapi.v3(&self.api, headers, name, params.text("hash")).ok_or_else(not_found)?
+                openapi::v3(&self.api, headers, name, params.text("hash")).await?.ok_or_else(not_found)?
             }
             _ => return Err(not_found()),
         };

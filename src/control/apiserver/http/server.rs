@@ -79,7 +79,6 @@ impl Server {
             revocations: super::revocation::Revocations::default(),
             aggregator: crate::aggregate::Aggregator::default(),
             discovery: super::discovery::Discovery::default(),
-            openapi: super::openapi::OpenApi::default(),
             shutdown: CancellationToken::new(),
             instance_id: instance_id(&address),
             started: unix_millis(),

@@ -48,6 +48,11 @@ pub struct CustomKind {
 }
 
 impl CustomKind {
+    /// The version's `openAPIV3Schema`; null if it has none.
+    pub(crate) fn schema_json(&self) -> Value {
+        self.schema.json()
+    }
+
     fn has_status(&self) -> bool {
         self.info.has_subresource(Subresource::Status)
     }

@@ -1,77 +1,85 @@
-//! OpenAPI v3 documents for CRDs.
+//! The OpenAPI paths and schemas of CRDs.
 //!
 //! Mirrors Kubernetes' `staging/src/k8s.io/apiextensions-apiserver/pkg/controller/openapi/builder/builder.go`.
 
-use super::Document;
-use super::document::{group_version_path, hash};
+use super::document::group_version_path;
+use super::fragment::{Entries, Format, Fragment, json_entry};
 use super::paths;
 use super::schemas::{SchemaBuilder, collect_refs};
-use crate::kind::{KindInfo, Strategy};
-use raftsman_apimachinery::value::At;
+use crate::crd::CustomKind;
+use crate::kind::{KindInfo, Strategy as _};
+use bytes::Bytes;
 use serde_json::{Map, Value, json};
-use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
 
 const META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1";
 
-/// The meta schemas that the paths of every CRD refer to. Cached, because they are slow to build.
-fn common_schemas(paths: &Value) -> &'static Map<String, Value> {
-    static COMMON: OnceLock<Map<String, Value>> = OnceLock::new();
-    COMMON.get_or_init(|| {
-        let roots =
-            ["ObjectMeta", "ListMeta"].map(|name| json!({ "$ref": format!("#/components/schemas/{META}.{name}") }));
-        SchemaBuilder::new().reachable(&json!([paths, roots]))
-    })
+/// A built-in schema in [`Format::V3`].
+struct CommonSchema {
+    entry: Bytes,
+    /// The names of the schemas that it refers to.
+    references: Vec<String>,
 }
 
-/// A custom kind and its CRD.
-pub type CrdKind = (Arc<dyn Strategy>, Arc<Value>);
+/// The built-in schemas that the documents of CRDs can refer to. Cached, because they are slow to build.
+static COMMON_SCHEMAS: LazyLock<BTreeMap<String, CommonSchema>> = LazyLock::new(|| {
+    let meta =
+        ["DeleteOptions", "ListMeta", "ObjectMeta", "Patch", "Status"].map(|name| reference(&format!("{META}.{name}")));
+    let schemas = SchemaBuilder::new().reachable(&json!([meta, reference("io.k8s.api.autoscaling.v1.Scale")]));
 
-/// Builds one document per group version.
-pub fn crd_documents(kinds: &[CrdKind], version: &str) -> Vec<Document> {
-    let mut groups: BTreeMap<String, Vec<&CrdKind>> = BTreeMap::new();
-    for kind in kinds {
-        groups.entry(group_version_path(kind.0.info())).or_default().push(kind);
+    let encode = |(name, schema): (String, Value)| {
+        let mut references = Vec::new();
+        collect_refs(&schema, &mut references);
+
+        let entry = json_entry(&name, &schema).into();
+        (name, CommonSchema { entry, references })
+    };
+    schemas.into_iter().map(encode).collect()
+});
+
+impl Fragment {
+    /// The paths and schemas of one version of a CRD.
+    pub fn custom(format: Format, kind: &CustomKind) -> Self {
+        let mut paths = Map::new();
+        paths::add(&mut paths, &format!("/{}", group_version_path(kind.info())), kind);
+        let schemas = Map::from_iter(kind_and_list_schemas(kind.info(), kind.schema_json()));
+
+        let mut fragment = Self::new(format, &paths, &schemas);
+
+        // The single v2 document has them from the built-in kinds.
+        if format == Format::V3 {
+            fragment.schemas.extend(common_schemas(paths.values().chain(schemas.values())));
+        }
+
+        fragment
+    }
+}
+
+/// The built-in schemas that `values` refer to, transitively.
+fn common_schemas<'a>(values: impl Iterator<Item = &'a Value>) -> Entries {
+    let mut pending = Vec::new();
+    values.for_each(|value| collect_refs(value, &mut pending));
+
+    let mut seen = BTreeSet::new();
+    let mut entries = Entries::new();
+    while let Some(name) = pending.pop() {
+        if let Some(schema) = COMMON_SCHEMAS.get(&name)
+            && seen.insert(name.clone())
+        {
+            pending.extend_from_slice(&schema.references);
+            entries.push((name, schema.entry.clone()));
+        }
     }
 
-    let build_document = |(path, kinds): (String, Vec<&CrdKind>)| {
-        let mut all = Map::new();
-        let mut schemas = Map::new();
-        for (kind, crd) in kinds {
-            paths::add(&mut all, &format!("/{path}"), &**kind);
-            schemas.extend(kind_and_list_schemas(kind.info(), crd));
-        }
-        let all = Value::Object(all);
-
-        let mut pending = Vec::new();
-        let common = common_schemas(&all);
-        collect_refs(&json!([all, schemas]), &mut pending);
-        while let Some(name) = pending.pop() {
-            if !schemas.contains_key(&name)
-                && let Some(schema) = common.get(&name)
-            {
-                collect_refs(schema, &mut pending);
-                schemas.insert(name, schema.clone());
-            }
-        }
-
-        let value = json!({
-            "openapi": "3.0.0", "info": { "title": "Kubernetes CRD Swagger", "version": version },
-            "paths": all, "components": { "schemas": schemas },
-        });
-        Document { hash: hash(&value.to_string()), path, value }
-    };
-
-    groups.into_iter().map(build_document).collect()
+    entries
 }
 
 fn reference(name: &str) -> Value {
     json!([{ "$ref": format!("#/components/schemas/{name}") }])
 }
 
-fn kind_and_list_schemas(info: &KindInfo, crd: &Value) -> [(String, Value); 2] {
-    let version = crd.list("spec.versions").iter().find(|version| version.text("name") == info.version);
-    let mut schema = version.map(|version| version.at("schema.openAPIV3Schema").clone()).unwrap_or_default();
+fn kind_and_list_schemas(info: &KindInfo, mut schema: Value) -> [(String, Value); 2] {
     if !schema.is_object() {
         schema = json!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true });
     }
@@ -116,37 +124,61 @@ fn kind_and_list_schemas(info: &KindInfo, crd: &Value) -> [(String, Value); 2] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::crd::served_kinds;
+    use crate::crd::{CrdSource, ServedCrd};
+    use crate::openapi::join;
+    use std::sync::Arc;
 
-    #[test]
-    fn crd_document_has_paths_and_all_referenced_schemas() {
+    fn fragment(format: Format, group: &str, kind: &str, subresources: Value) -> Fragment {
         let crd = json!({
-            "spec": { "group": "example.com", "scope": "Namespaced", "versions": [{
-                "name": "v1", "served": true, "storage": true,
+            "spec": { "group": group, "scope": "Namespaced", "versions": [{
+                "name": "v1", "served": true, "storage": true, "subresources": subresources,
                 "schema": { "openAPIV3Schema": { "type": "object", "properties": { "spec": { "type": "object" } } } },
             }] },
             "status": {
-                "acceptedNames": { "plural": "slas", "singular": "sla", "kind": "Sla" },
+                "acceptedNames": { "plural": format!("{}s", kind.to_lowercase()), "kind": kind },
                 "conditions": [{ "type": "Established", "status": "True" }],
             },
         });
 
-        let kinds: Vec<_> = served_kinds(&crd, 1).into_iter().map(|kind| (kind, Arc::new(crd.clone()))).collect();
-        let documents = crd_documents(&kinds, "v1.36.0");
-        let [document] = documents.as_slice() else { unreachable!("{documents:?}") };
-        assert_eq!(document.path, "apis/example.com/v1");
+        let source: CrdSource = Arc::new(move || crd.to_string().into());
+        Fragment::custom(format, &ServedCrd::read(&source, 1, None).unwrap().kinds[0])
+    }
 
-        let schemas = &document.value["components"]["schemas"];
+    fn document(format: Format, fragments: &[&Fragment]) -> Value {
+        let joined = join(format, fragments, "v1.36.0");
+        let document: Value = serde_json::from_slice(&joined).unwrap();
+
+        assert!(document.to_string().as_bytes() == joined, "no name is repeated");
+        document
+    }
+
+    #[test]
+    fn crd_document_has_paths_and_all_referenced_schemas() {
+        let plain = fragment(Format::V3, "example.com", "Sla", json!({}));
+        let scalable = fragment(Format::V3, "example.com", "Pool", json!({ "status": {}, "scale": {} }));
+        let document = document(Format::V3, &[&plain, &scalable]);
+
+        let schemas = &document["components"]["schemas"];
         assert_eq!(schemas["com.example.v1.Sla"]["properties"]["spec"]["type"], "object");
         assert_eq!(schemas["com.example.v1.SlaList"]["x-kubernetes-group-version-kind"][0]["kind"], "SlaList");
-        assert!(
-            document.value["paths"]["/apis/example.com/v1/namespaces/{namespace}/slas/{name}"]["patch"].is_object()
-        );
+        for path in ["slas/{name}", "pools/{name}/scale"] {
+            let item = &document["paths"][format!("/apis/example.com/v1/namespaces/{{namespace}}/{path}")];
+            assert!(item["patch"].is_object(), "{path}");
+        }
 
         let mut names = Vec::new();
-        collect_refs(&document.value, &mut names);
+        collect_refs(&document, &mut names);
         for name in names {
             assert!(schemas.get(&name).is_some(), "{name}");
         }
+    }
+
+    #[test]
+    fn crd_does_not_replace_a_built_in_definition() {
+        let custom = fragment(Format::V2Json, "apps.api.k8s.io", "Deployment", json!({}));
+        let document = document(Format::V2Json, &[&Fragment::built_in(Format::V2Json), &custom]);
+
+        let deployment = &document["definitions"]["io.k8s.api.apps.v1.Deployment"];
+        assert_eq!(deployment["x-kubernetes-group-version-kind"][0]["group"], "apps");
     }
 }

@@ -27,7 +27,7 @@ pub(super) fn group_version_path(info: &KindInfo) -> String {
     }
 }
 
-pub(super) fn hash(text: &str) -> String {
+fn hash(text: &str) -> String {
     // 64-bit FNV-1a. It only identifies a document version and is not security-relevant.
     let hash = text
         .bytes()
@@ -76,16 +76,14 @@ fn document(schemas: &SchemaBuilder, at: &str, version: &str) -> Value {
     })
 }
 
-/// The response body of `/openapi/v3`.
-pub fn index(documents: &[Document]) -> Value {
-    let paths: Map<String, Value> = documents
-        .iter()
-        .map(|document| {
-            let url = format!("/openapi/v3/{}?hash={}", document.path, document.hash);
-            (document.path.clone(), json!({ "serverRelativeURL": url }))
-        })
-        .collect();
-    json!({ "paths": paths })
+/// The response body of `/openapi/v3`, from the path and hash of each document. A later path replaces an equal one.
+pub fn index<'a>(documents: impl IntoIterator<Item = (&'a str, &'a str)>) -> Value {
+    let entry = |(path, hash): (&str, &str)| {
+        (path.to_owned(), json!({ "serverRelativeURL": format!("/openapi/v3/{path}?hash={hash}") }))
+    };
+
+    let paths = Value::Object(documents.into_iter().map(entry).collect());
+    Value::Object(Map::from_iter([("paths".to_owned(), paths)]))
 }
 
 #[cfg(test)]
@@ -192,10 +190,14 @@ mod tests {
 
     #[test]
     fn the_index_changes_with_the_contents() {
-        let one = index(&documents("v1.36.0"));
-        let two = index(&documents("v1.36.1"));
+        let index_of = |version: &str| {
+            index(documents(version).iter().map(|document| (document.path.as_str(), document.hash.as_str())))
+        };
+
+        let one = index_of("v1.36.0");
+        let two = index_of("v1.36.1");
         assert!(one["paths"]["api/v1"]["serverRelativeURL"].as_str().unwrap().starts_with("/openapi/v3/api/v1?hash="));
         assert_ne!(one, two);
-        assert_eq!(one, index(&documents("v1.36.0")));
+        assert_eq!(one, index_of("v1.36.0"));
     }
 }

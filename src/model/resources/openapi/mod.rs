@@ -4,14 +4,13 @@
 mod crd;
 mod descriptions;
 mod document;
+mod fragment;
 mod gnostic;
 mod operations;
 mod paths;
 mod schemas;
 mod swagger;
 
-pub use crd::crd_documents;
 pub(crate) use descriptions::Descriptions;
 pub use document::{Document, documents, index};
-pub use gnostic::to_protobuf;
-pub use swagger::swagger;
+pub use fragment::{Format, Fragment, join};

@@ -1,30 +1,8 @@
-//! OpenAPI v2 (Swagger): converts and merges all v3 documents into one.
+//! OpenAPI v2 (Swagger): converts the paths and schemas of v3.
 
-use super::Document;
 use serde_json::{Map, Value, json};
 
 const GVK_EXTENSION: &str = "x-kubernetes-group-version-kind";
-
-/// Merges the result of [`super::documents`]. `version` is the server version.
-pub fn swagger(documents: &[Document], version: &str) -> Value {
-    let mut paths = Map::new();
-    let mut definitions = Map::new();
-    for Document { value, .. } in documents {
-        for (path, item) in members(value.pointer("/paths")) {
-            paths.insert(path.clone(), convert_path_item(item));
-        }
-        for (name, component) in members(value.pointer("/components/schemas")) {
-            definitions.entry(name.clone()).or_insert_with(|| convert_schema(component));
-        }
-    }
-
-    json!({
-        "swagger": "2.0",
-        "info": { "title": "Kubernetes", "version": version },
-        "paths": paths,
-        "definitions": definitions,
-    })
-}
 
 fn members(value: Option<&Value>) -> impl Iterator<Item = (&String, &Value)> {
     value.and_then(Value::as_object).into_iter().flatten()
@@ -34,7 +12,7 @@ fn members(value: Option<&Value>) -> impl Iterator<Item = (&String, &Value)> {
 ///
 /// v2 clients reject unknown fields as soon as a schema lists any, and support neither `oneOf`/`anyOf` nor `nullable`.
 /// CRD schemas that use these features are loosened.
-fn convert_schema(source: &Value) -> Value {
+pub(super) fn convert_schema(source: &Value) -> Value {
     let is_set = |keyword: &str| source[keyword] == true;
     let preserves_unknown = is_set("x-kubernetes-preserve-unknown-fields");
     let nullable = is_set("nullable");
@@ -84,7 +62,7 @@ fn convert_ref(to: &Value) -> Value {
     to.as_str().unwrap_or_default().replacen("#/components/schemas/", "#/definitions/", 1).into()
 }
 
-fn convert_path_item(source: &Value) -> Value {
+pub(super) fn convert_path_item(source: &Value) -> Value {
     let convert = |key: &str, value: &Value| match key {
         "parameters" => convert_parameters(value).into(),
         _ => convert_operation(value),
@@ -138,11 +116,11 @@ fn convert_operation(source: &Value) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use super::super::documents;
+    use super::super::fragment::{Format, built_in_v2};
     use super::*;
 
     fn v2_document() -> Value {
-        swagger(&documents("v1.36.0"), "v1.36.0")
+        serde_json::from_slice(&built_in_v2(Format::V2Json)).unwrap()
     }
 
     #[test]

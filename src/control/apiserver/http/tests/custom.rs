@@ -598,3 +598,43 @@ async fn a_mutating_policy_does_not_hide_an_applied_null() {
     assert_eq!(created["spec"]["replicas"], 3);
     assert_eq!(created["status"], json!({}));
 }
+
+#[tokio::test]
+async fn cached_documents_follow_the_changes_to_a_crd() {
+    const CRD: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/apislas.example.com";
+    const AGGREGATED: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
+    const PROTOBUF: &str = "application/com.github.proto-openapi.spec.v2@v1.0+protobuf";
+
+    let c = client_with_crd().await;
+    let documents = async || {
+        let mut responses = Vec::new();
+        for (path, accept) in [
+            ("/apis", "application/json"),
+            ("/apis", AGGREGATED),
+            ("/openapi/v3", "application/json"),
+            ("/openapi/v2", "application/json"),
+            ("/openapi/v2", PROTOBUF),
+        ] {
+            responses.push(c.send("GET", path, &[("accept", accept)], "").await);
+        }
+        responses
+    };
+    let patch = async |patch: Value| {
+        let patched = c.send("PATCH", CRD, &[("content-type", "application/json-patch+json")], patch.to_string()).await;
+        assert_eq!(patched.code, 200, "{}", patched.json());
+    };
+
+    let before = documents().await;
+    patch(json!([{ "op": "add", "path": "/metadata/labels", "value": { "changed": "yes" } }])).await;
+    for (before, labelled) in before.iter().zip(documents().await) {
+        assert_eq!(before.body.as_ptr(), labelled.body.as_ptr(), "a label builds no document again");
+    }
+
+    let schema = json!({ "openAPIV3Schema": { "type": "object" } });
+    let version = json!({ "name": "v7", "served": true, "storage": false, "schema": schema });
+    patch(json!([{ "op": "add", "path": "/spec/versions/-", "value": version }])).await;
+    for (before, after) in before.iter().zip(documents().await) {
+        assert!(memchr::memmem::find(&after.body, b"v7\"").or(memchr::memmem::find(&after.body, b"/v7/")).is_some());
+        assert!(before.headers.get("etag").is_none_or(|etag| *etag != after.headers["etag"]));
+    }
+}

@@ -1,6 +1,12 @@
 //! Encodes the OpenAPI v2 document as protobuf (gnostic's `openapi.v2.Document`), which Go clients request.
 
-use serde_json::Value;
+use serde_json::{Value, json};
+
+/// Field numbers of the document's two maps, and of the entries in each.
+const PATHS: u32 = 8;
+const PATH_ENTRY: u32 = 2;
+const DEFINITIONS: u32 = 9;
+const DEFINITION_ENTRY: u32 = 1;
 
 /// The protobuf encoding of a JSON member.
 enum Encoding {
@@ -34,8 +40,8 @@ static DOCUMENT: Message = Message {
     fields: &[
         ("swagger", 1, Text),
         ("info", 2, Encoding::Message(&INFO)),
-        ("paths", 8, Named(2, &Encoding::Message(&PATH_ITEM))),
-        ("definitions", 9, Named(1, &Encoding::Message(&SCHEMA))),
+        ("paths", PATHS, Named(PATH_ENTRY, &Encoding::Message(&PATH_ITEM))),
+        ("definitions", DEFINITIONS, Named(DEFINITION_ENTRY, &Encoding::Message(&SCHEMA))),
     ],
     extensions: 16,
 };
@@ -141,9 +147,34 @@ fn parameter_layout(value: &Value) -> Option<(&'static [u32], &'static Message)>
     }
 }
 
-/// Encodes the result of [`super::swagger`] as protobuf.
-pub fn to_protobuf(document: &Value) -> Vec<u8> {
-    encode_message(&DOCUMENT, document)
+/// Encodes one of a document's `paths`.
+pub(super) fn path_entry(name: &str, item: &Value) -> Vec<u8> {
+    entry(PATH_ENTRY, name, &PATH_ITEM, item)
+}
+
+/// Encodes one of a document's `definitions`.
+pub(super) fn definition_entry(name: &str, schema: &Value) -> Vec<u8> {
+    entry(DEFINITION_ENTRY, name, &SCHEMA, schema)
+}
+
+fn entry(number: u32, name: &str, message: &'static Message, value: &Value) -> Vec<u8> {
+    let mut out = Vec::new();
+    write_bytes(&mut out, number, &encode_pair(name, &Encoding::Message(message), value));
+    out
+}
+
+/// Joins encoded entries into a document.
+pub(super) fn document(info: &Value, paths: &[&[u8]], definitions: &[&[u8]]) -> Vec<u8> {
+    let len = |entries: &[&[u8]]| entries.iter().map(|entry| entry.len()).sum::<usize>();
+
+    let mut out = encode_message(&DOCUMENT, &json!({ "swagger": "2.0", "info": info }));
+    for (number, entries) in [(PATHS, paths), (DEFINITIONS, definitions)] {
+        write_length(&mut out, number, len(entries));
+        out.reserve_exact(len(entries));
+        entries.iter().for_each(|entry| out.extend_from_slice(entry));
+    }
+
+    out
 }
 
 fn encode_message(message: &Message, value: &Value) -> Vec<u8> {
@@ -210,9 +241,14 @@ fn write_field(out: &mut Vec<u8>, number: u32, encoding: &Encoding, value: &Valu
 }
 
 fn write_bytes(out: &mut Vec<u8>, number: u32, content: &[u8]) {
-    write_varint(out, u64::from(number) << 3 | 2);
-    write_varint(out, content.len() as u64);
+    write_length(out, number, content.len());
     out.extend_from_slice(content);
+}
+
+/// Begins a length-delimited field.
+fn write_length(out: &mut Vec<u8>, number: u32, length: usize) {
+    write_varint(out, u64::from(number) << 3 | 2);
+    write_varint(out, length as u64);
 }
 
 fn write_varint(out: &mut Vec<u8>, mut value: u64) {

@@ -1,5 +1,5 @@
 use super::*;
-use crate::openapi::{documents, swagger};
+use crate::openapi::fragment::{Format, built_in_v2};
 use serde_json::{Map, json};
 
 fn read_varint(rest: &mut &[u8]) -> u64 {
@@ -108,8 +108,8 @@ fn without_empty_lists(value: &mut Value) {
 
 #[test]
 fn document_round_trips() {
-    let mut document = swagger(&documents("v1.36.0"), "v1.36.0");
-    let read = read(&DOCUMENT, &to_protobuf(&document));
+    let mut document: Value = serde_json::from_slice(&built_in_v2(Format::V2Json)).unwrap();
+    let read = read(&DOCUMENT, &built_in_v2(Format::V2Protobuf));
     without_empty_lists(&mut document);
     for section in ["paths", "definitions"] {
         for (name, expected) in document[section].as_object().unwrap() {
@@ -127,5 +127,5 @@ fn uses_gnostic_field_numbers() {
     let schema = [&[0xb2, 1, 8, 0x0a, 6][..], b"string", &[0xfa, 1, 12], &extension].concat();
     let pair = [&[0x0a, 1][..], b"a", &[0x12, 26], &schema].concat();
     let definitions = [&[0x0a, 31][..], &pair].concat();
-    assert_eq!(to_protobuf(&document), [&[0x4a, 33][..], &definitions, &[0x0a, 3], b"2.0"].concat());
+    assert_eq!(encode_message(&DOCUMENT, &document), [&[0x4a, 33][..], &definitions, &[0x0a, 3], b"2.0"].concat());
 }
