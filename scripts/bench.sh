@@ -2,6 +2,7 @@
 # Measures raftsman on this machine: three masters, or members of its store, as processes on loopback, fsync on.
 #
 #   scripts/bench.sh api [FLAGS]                             the Kubernetes API: CPU per request, memory of 10,000 pods
+#   scripts/bench.sh jobs [--kubernetes DIR --helm PROGRAM]  everyday jobs at two sizes; memory of the largest requests
 #   scripts/bench.sh fairness [FLAGS]                        what a user who lists without end leaves another
 #   scripts/bench.sh scheduler [FLAGS]                       pods bound to 5,000 nodes that are only objects
 #   scripts/bench.sh scale [--nodes N --pods N,N]            Deployments on simulated nodes: cost per pod, failover, fairness
@@ -28,7 +29,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 fail() { echo "bench.sh: $*" >&2; exit 1; }
-[ $# -gt 0 ] || fail "specify a benchmark: api, fairness, scheduler, scale, pods, policies, proxy, logs, federation, volumes, store, failover, quiet, recovery, etcd or figures"
+[ $# -gt 0 ] || fail "specify a benchmark: api, jobs, fairness, scheduler, scale, pods, policies, proxy, logs, federation, volumes, store, failover, quiet, recovery, etcd or figures"
 case ${PROFILE:-release} in
 release | dist) build_flags=(--optimized) ;;
 dev) build_flags=() ;;
@@ -63,7 +64,7 @@ else
   shift
 fi
 
-if [ "$what" = pods ] || [ "$what" = policies ] || [ "$what" = volumes ]; then
+if [ "$what" = pods ] || [ "$what" = policies ] || [ "$what" = volumes ] || { [ "$what" = jobs ] && [ "$(id -u)" = 0 ]; }; then
   images=${RAFTSMAN_IMAGES:-$HOME/.cache/raftsman/images}
   scripts/images.sh "$images" pause >&2
   flags=(--image "$images/pause.tar")

@@ -1,9 +1,10 @@
 //! The command line of `raftsman bench`.
 
 use crate::scenario::{
-    ApiOptions, FailoverOptions, FairnessOptions, FederationOptions, LogsOptions, PodsOptions, PoliciesOptions,
-    ProxyOptions, QuietOptions, RecoveryOptions, ScaleOptions, SchedulerOptions, StoreOptions, VolumesOptions, api,
-    failover, fairness, federation, logs, pods, policies, proxy, quiet, recovery, scale, scheduler, store, volumes,
+    ApiOptions, FailoverOptions, FairnessOptions, FederationOptions, JobsOptions, LogsOptions, PodsOptions,
+    PoliciesOptions, ProxyOptions, QuietOptions, RecoveryOptions, ScaleOptions, SchedulerOptions, StoreOptions,
+    VolumesOptions, api, failover, fairness, federation, jobs, logs, pods, policies, proxy, quiet, recovery, scale,
+    scheduler, store, volumes,
 };
 use crate::{member, nodes};
 use clap::Subcommand;
@@ -19,6 +20,8 @@ pub enum Command {
     Store(StoreOptions),
     /// The Kubernetes API: creates, gets, patches, lists and watches over HTTPS; the masters' CPU time and memory
     Api(ApiOptions),
+    /// CPU time of everyday jobs at two sizes, and memory of the largest requests, optionally compared with Kubernetes
+    Jobs(JobsOptions),
     /// API latency of one user while another floods the server with list requests
     Fairness(FairnessOptions),
     /// Scheduling throughput on thousands of nodes, with and without inter-pod constraints
@@ -76,6 +79,7 @@ async fn run_until_signal(command: Command) -> anyhow::Result<ExitCode> {
         match command {
             Command::Store(options) => store(&options).await,
             Command::Api(options) => api(&options).await,
+            Command::Jobs(options) => Box::pin(jobs(&options)).await,
             Command::Fairness(options) => fairness(&options).await,
             Command::Scheduler(options) => scheduler(&options).await,
             Command::Scale(options) => Box::pin(scale(&options)).await,

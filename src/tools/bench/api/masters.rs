@@ -1,4 +1,4 @@
-//! Starts the masters of a cluster, each a process of this binary with a production configuration.
+//! Starts the masters of a cluster, each a process with a production configuration.
 
 use super::servers::{LARGE_POD_CIDR, Started};
 use crate::cluster::Process;
@@ -14,23 +14,36 @@ const ADDRESSES: [Ipv4Addr; 3] =
     [Ipv4Addr::new(127, 0, 9, 1), Ipv4Addr::new(127, 0, 9, 2), Ipv4Addr::new(127, 0, 9, 3)];
 
 /// Generates keys and configurations, and starts the processes.
-pub(super) fn start(directory: &Path) -> anyhow::Result<Started> {
-    start_cluster(directory, "bench", &ADDRESSES, &NetworkConfig::default())
+pub(super) fn start(binary: &Path, directory: &Path) -> anyhow::Result<Started> {
+    start_cluster(binary, directory, "bench", &ADDRESSES, &NetworkConfig::default())
 }
 
 /// Like [`start`], with a pod CIDR for 32,768 nodes.
-pub(super) fn start_large(directory: &Path) -> anyhow::Result<Started> {
-    start_cluster(directory, "bench", &ADDRESSES, &serde_json::from_value(json!({ "podCidr": LARGE_POD_CIDR }))?)
+pub(super) fn start_large(binary: &Path, directory: &Path) -> anyhow::Result<Started> {
+    start_cluster(
+        binary,
+        directory,
+        "bench",
+        &ADDRESSES,
+        &serde_json::from_value(json!({ "podCidr": LARGE_POD_CIDR }))?,
+    )
 }
 
 /// Starts a cluster of one master, whose ranges differ from those of [`start`] and of other numbers.
 pub(super) fn start_member(directory: &Path, number: u8) -> anyhow::Result<Started> {
     let ranges = json!({ "podCidr": format!("172.16.{number}.0/24"), "nodePrefix": 26, "serviceCidr": format!("172.17.{number}.0/24") });
     let address = Ipv4Addr::new(127, 0, 10, number);
-    start_cluster(directory, &format!("member-{number}"), &[address], &serde_json::from_value(ranges)?)
+    start_cluster(
+        &std::env::current_exe()?,
+        directory,
+        &format!("member-{number}"),
+        &[address],
+        &serde_json::from_value(ranges)?,
+    )
 }
 
 fn start_cluster(
+    binary: &Path,
     directory: &Path,
     name: &str,
     addresses: &[Ipv4Addr],
@@ -42,7 +55,6 @@ fn start_cluster(
         .map(|(id, address)| MasterAddress { name: format!("m{id}"), id, address: address.into() })
         .collect();
     let ports = free_ports(addresses)?;
-    let binary = std::env::current_exe()?;
 
     let processes = masters.iter().map(|master| {
         let mut config = host_config(directory, name, &masters, master, ports)?;
@@ -51,7 +63,7 @@ fn start_cluster(
         let file = directory.join(format!("{}.yaml", master.name));
         write_private(&file, &serde_json::to_string(&config)?)?;
         let arguments = ["serve".to_owned(), "--config".to_owned(), file.display().to_string()];
-        Process::spawn(&binary, &arguments, &directory.join(format!("{}.log", master.name)))
+        Process::spawn(binary, &arguments, &directory.join(format!("{}.log", master.name)))
     });
 
     Ok(Started {

@@ -25,10 +25,25 @@ pub(super) const LARGE_POD_CIDR: &str = "10.128.0.0/9";
 /// The system under test.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum ApiSystem {
-    /// Three masters.
-    Raftsman,
+    /// Three masters, with the path of their binary.
+    Raftsman(PathBuf),
     /// kube-apiserver with three etcd members, from a directory with both binaries.
     Kubernetes(PathBuf),
+}
+
+impl ApiSystem {
+    /// Masters that run the current binary.
+    pub(crate) fn this_binary() -> anyhow::Result<Self> {
+        Ok(Self::Raftsman(std::env::current_exe()?))
+    }
+
+    /// The name in reports.
+    pub(crate) fn name(&self) -> &'static str {
+        match self {
+            Self::Raftsman(_) => "raftsman",
+            Self::Kubernetes(_) => "kubernetes",
+        }
+    }
 }
 
 /// The processes of a started system, and how to connect to it.
@@ -59,26 +74,25 @@ pub(crate) struct Servers {
 impl Servers {
     /// Starts the servers in a new directory under `root`, and waits until all are ready.
     pub(crate) async fn start(system: &ApiSystem, root: &Path) -> anyhow::Result<Self> {
-        match system {
-            ApiSystem::Raftsman => Self::launch("raftsman", root, &masters::start).await,
-            ApiSystem::Kubernetes(binaries) => {
-                Self::launch("kubernetes", root, &|directory: &Path| {
-                    kubernetes::start(binaries, directory, Components::ApiOnly)
-                })
-                .await
-            }
-        }
+        let start = |directory: &Path| match system {
+            ApiSystem::Raftsman(binary) => masters::start(binary, directory),
+            ApiSystem::Kubernetes(binaries) => kubernetes::start(binaries, directory, Components::ApiOnly),
+        };
+        Self::launch(system.name(), root, &start).await
     }
 
     /// Like [`Self::start`], with everything that runs workloads on thousands of nodes.
     pub(crate) async fn start_control_plane(system: &ApiSystem, root: &Path) -> anyhow::Result<Self> {
-        let ApiSystem::Kubernetes(binaries) = system else {
-            return Self::launch("raftsman", root, &masters::start_large).await;
+        let start = |directory: &Path| match system {
+            ApiSystem::Raftsman(binary) => masters::start_large(binary, directory),
+            ApiSystem::Kubernetes(binaries) => kubernetes::start(binaries, directory, Components::ControlPlane),
         };
-        let start = |directory: &Path| kubernetes::start(binaries, directory, Components::ControlPlane);
-        let mut servers = Self::launch("kubernetes", root, &start).await?;
-        let controllers = kubernetes::start_controllers(binaries, servers.directory(), &servers.kubeconfig())?;
-        servers.processes.extend(controllers);
+        let mut servers = Self::launch(system.name(), root, &start).await?;
+
+        if let ApiSystem::Kubernetes(binaries) = system {
+            let controllers = kubernetes::start_controllers(binaries, servers.directory(), &servers.kubeconfig())?;
+            servers.processes.extend(controllers);
+        }
         Ok(servers)
     }
 

@@ -1,6 +1,6 @@
 //! A local cluster with real nodes.
 
-use super::process::usage;
+use super::process::{status_field, usage};
 use anyhow::{Context, ensure};
 use raftsman_client::connect::Cluster;
 use raftsman_client::kubeconfig::Target;
@@ -30,25 +30,61 @@ impl LocalOptions {
     }
 }
 
-/// Three masters and three nodes, removed on drop.
+/// The hosts of a local cluster, removed on drop.
 pub(crate) struct LocalHosts {
+    name: &'static str,
     program: PathBuf,
     dir: PathBuf,
 }
 
 impl LocalHosts {
-    /// Starts the hosts with their state in `dir`, and loads [`PAUSE_IMAGE`].
+    /// Starts three masters and three nodes with their state in `dir`, and loads [`PAUSE_IMAGE`].
     pub(crate) async fn up(dir: &Path, options: &LocalOptions) -> anyhow::Result<(Self, Cluster)> {
+        let program = options.program.clone().map_or_else(std::env::current_exe, Ok)?;
+        let hosts = Self::start(NAME, dir, &program, &options.image()?, &[])?;
+
+        let target = Target { kubeconfig: Some(hosts.kubeconfig()), bypass_proxy: true, ..Target::default() };
+        Ok((hosts, Cluster::open(&target).await?))
+    }
+
+    /// Runs `raftsman up` with these further flags.
+    pub(crate) fn start(
+        name: &'static str,
+        dir: &Path,
+        program: &Path,
+        image: &Path,
+        flags: &[&str],
+    ) -> anyhow::Result<Self> {
         ensure!(rustix::process::geteuid().is_root(), "this benchmark runs containers: run it as root");
         // Otherwise `down` would remove the user's cluster of that name.
-        ensure!(!Path::new(&format!("/run/netns/{NAME}-m1")).exists(), "a local cluster named {NAME} already exists");
-        let image = options.image()?;
-        let binary = options.program.clone().map_or_else(std::env::current_exe, Ok)?;
-        let hosts = Self { program: binary, dir: dir.to_owned() };
-        let up = hosts.command("up").args(["--no-sample", "--image"]).arg(image).output()?;
+        ensure!(!Path::new(&format!("/run/netns/{name}-m1")).exists(), "a local cluster named {name} already exists");
+
+        let hosts = Self { name, program: program.to_owned(), dir: dir.to_owned() };
+        let up = hosts.command("up").args(flags).args(["--no-sample", "--image"]).arg(image).output()?;
         ensure!(up.status.success(), "raftsman up: {}", String::from_utf8_lossy(&up.stderr).trim());
-        let target = Target { kubeconfig: Some(dir.join("admin.kubeconfig")), bypass_proxy: true, ..Target::default() };
-        Ok((hosts, Cluster::open(&target).await?))
+        Ok(hosts)
+    }
+
+    /// An administrator's kubeconfig.
+    pub(crate) fn kubeconfig(&self) -> PathBuf {
+        self.dir.join("admin.kubeconfig")
+    }
+
+    /// The file of a host's network namespace.
+    pub(crate) fn network_namespace(&self, host: &str) -> PathBuf {
+        format!("/run/netns/{}-{host}", self.name).into()
+    }
+
+    /// The CPU time of the cluster's cgroup: all hosts and their pods, including processes that have exited.
+    pub(crate) fn total_cpu_time(&self) -> anyhow::Result<Duration> {
+        let name = self.name;
+        if let Ok(nanos) = std::fs::read_to_string(format!("/sys/fs/cgroup/cpuacct/raftsman/{name}/cpuacct.usage")) {
+            return Ok(Duration::from_nanos(nanos.trim().parse()?));
+        }
+
+        let file = format!("/sys/fs/cgroup/raftsman/{name}/cpu.stat");
+        let statistics = std::fs::read_to_string(&file).with_context(|| format!("cannot read {file}"))?;
+        Ok(Duration::from_micros(status_field(&statistics, "usage_usec")))
     }
 
     /// The CPU time that a host's process has used.
@@ -68,7 +104,8 @@ impl LocalHosts {
 
     /// The directories in `/proc` of the processes in these cgroups of a host.
     pub(crate) fn processes(&self, host: &str, cgroups: &[&str]) -> anyhow::Result<Vec<PathBuf>> {
-        let suffixes: Vec<String> = cgroups.iter().map(|name| format!("/raftsman/{NAME}/{host}/{name}\n")).collect();
+        let suffixes: Vec<String> =
+            cgroups.iter().map(|name| format!("/raftsman/{}/{host}/{name}\n", self.name)).collect();
         let is_member = |process: &PathBuf| {
             let groups = std::fs::read_to_string(process.join("cgroup")).unwrap_or_default();
             suffixes.iter().any(|suffix| groups.contains(suffix))
@@ -79,7 +116,7 @@ impl LocalHosts {
 
     fn command(&self, verb: &str) -> std::process::Command {
         let mut command = std::process::Command::new(&self.program);
-        command.args([verb, "--name", NAME, "--dir"]).arg(&self.dir).env_remove("KUBECONFIG");
+        command.args([verb, "--name", self.name, "--dir"]).arg(&self.dir).env_remove("KUBECONFIG");
         command
     }
 }
@@ -87,7 +124,7 @@ impl LocalHosts {
 impl Drop for LocalHosts {
     fn drop(&mut self) {
         if !self.command("down").output().is_ok_and(|output| output.status.success()) {
-            eprintln!("cleanup failed; run: raftsman down --name {NAME} --dir {}", self.dir.display());
+            eprintln!("cleanup failed; run: raftsman down --name {} --dir {}", self.name, self.dir.display());
         }
     }
 }

@@ -1,6 +1,10 @@
 //! A child process that dies with its parent, and its resource usage.
 
 use anyhow::Context;
+use nix::sys::resource::{UsageWho, getrusage};
+use nix::sys::time::TimeValLike as _;
+use nix::time::ClockId;
+use nix::unistd::Pid;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs::File;
@@ -100,6 +104,24 @@ impl Process {
         status_field(&status, "VmRSS:") * 1024
     }
 
+    /// The most resident memory since the start, or since [`Self::reset_peak`].
+    pub(crate) fn peak_bytes(&self) -> anyhow::Result<u64> {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id()))?;
+        Ok(status_field(&status, "VmHWM:") * 1024)
+    }
+
+    /// Lowers the peak to the current resident memory; see proc_pid_clear_refs(5).
+    pub(crate) fn reset_peak(&self) -> anyhow::Result<()> {
+        std::fs::write(format!("/proc/{}/clear_refs", self.child.id()), "5").context("cannot reset the peak memory")
+    }
+
+    /// CPU time so far, from the process's clock. [`Self::usage`] counts in ticks of 10 ms, too coarse for a few requests.
+    pub(crate) fn cpu_time(&self) -> anyhow::Result<Duration> {
+        let pid = Pid::from_raw(i32::try_from(self.child.id())?);
+        let time = ClockId::pid_cpu_clock_id(pid).and_then(ClockId::now);
+        Ok(time.with_context(|| format!("cannot read the CPU time of {}", self.binary.display()))?.into())
+    }
+
     /// The voluntary context switches of each live thread so far, by thread ID.
     pub(crate) fn wake_ups(&self) -> BTreeMap<OsString, u64> {
         let tasks = std::fs::read_dir(format!("/proc/{}/task", self.child.id())).into_iter().flatten().flatten();
@@ -131,6 +153,13 @@ pub(crate) fn status_field(status: &str, name: &str) -> u64 {
 /// The CPU usage of the current process so far.
 pub(crate) fn own_usage() -> Usage {
     usage(Path::new("/proc/self"))
+}
+
+/// The CPU time of all children that have exited and been waited for.
+pub(crate) fn children_cpu_time() -> anyhow::Result<Duration> {
+    let usage = getrusage(UsageWho::RUSAGE_CHILDREN)?;
+    let micros = (usage.user_time() + usage.system_time()).num_microseconds();
+    Ok(Duration::from_micros(u64::try_from(micros)?))
 }
 
 pub(crate) fn usage(process: &Path) -> Usage {

@@ -89,7 +89,7 @@ pub(crate) async fn api(options: &ApiOptions) -> anyhow::Result<()> {
     }
 
     let machine = Machine::current();
-    let mut systems = vec![ApiSystem::Raftsman];
+    let mut systems = vec![ApiSystem::this_binary()?];
     systems.extend(options.kubernetes.clone().map(ApiSystem::Kubernetes));
 
     let mut rows = Vec::new();

@@ -56,7 +56,7 @@ struct FairnessReport {
 /// Runs the benchmark and prints the report.
 pub(crate) async fn fairness(options: &FairnessOptions) -> anyhow::Result<()> {
     let machine = Machine::current();
-    let servers = Arc::new(Servers::start(&ApiSystem::Raftsman, &options.dir).await?);
+    let servers = Arc::new(Servers::start(&ApiSystem::this_binary()?, &options.dir).await?);
 
     let mut creators = Workers::connect(&servers, CREATE_CLIENTS, 2048).await?;
     let each = Until::Operations(options.pods.div_ceil(CREATE_CLIENTS as u64));

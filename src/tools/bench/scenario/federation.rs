@@ -103,7 +103,7 @@ async fn patch(client: &ApiClient, path: &str, body: Value) -> anyhow::Result<()
 
 /// Starts a hub with a template namespace, and a policy that duplicates the given resource to all members.
 async fn start_hub(options: &FederationOptions, group: &str, resource: &str) -> anyhow::Result<(Servers, ApiClient)> {
-    let servers = Servers::start(&ApiSystem::Raftsman, &options.dir).await?;
+    let servers = Servers::start(&ApiSystem::this_binary()?, &options.dir).await?;
     let hub = servers.connect(0).await?;
     post(&hub, &format!("{PATH}/init"), json!({"name": "hub"})).await?;
     post(&hub, "/api/v1/namespaces", json!({"metadata": {"name": NAMESPACE, "labels": {TEMPLATE_LABEL: ""}}})).await?;

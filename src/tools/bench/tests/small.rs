@@ -156,6 +156,15 @@ fn logs_are_collected_shipped_and_searched() {
 }
 
 #[test]
+fn jobs_rejects_unknown_names_and_missing_programs() {
+    for (flags, expected) in [(["--only", "role"], "role-binding"), (["--helm", "/absent"], "--helm /absent")] {
+        let output = Command::new(env!("CARGO_BIN_EXE_raftsman")).args(["bench", "jobs"]).args(flags).output().unwrap();
+        let text = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && text.contains(expected), "{text}");
+    }
+}
+
+#[test]
 fn unknown_workload_error_lists_valid_ones() {
     let output = Command::new(env!("CARGO_BIN_EXE_raftsman")).args(["bench", "store", "--only", "write-7"]).output();
     let output = output.unwrap();

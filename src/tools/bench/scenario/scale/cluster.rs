@@ -1,22 +1,21 @@
 //! A control plane with simulated nodes, and measurements of its processes.
 
-use super::options::ScaleOptions;
 use super::results::{Footprint, Rest};
 use crate::api::{ApiSystem, RetryingClient, Servers};
 use crate::cluster::Process;
-use crate::nodes::{self, Protocol, Settings, Statistics};
+use crate::nodes::{self, Protocol, Settings, Statistics, Traffic};
 use anyhow::Context;
 use serde_json::Value;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-pub(super) struct Cluster {
+pub(crate) struct Cluster {
     pub(super) api: RetryingClient,
     /// Declared before `servers`, whose directory it writes to.
     nodes: Option<Process>,
-    pub(super) servers: Servers,
+    pub(crate) servers: Servers,
     pub(super) is_raftsman: bool,
     node_count: u32,
     /// The duration of a measurement at rest.
@@ -29,15 +28,20 @@ pub(super) struct Cluster {
 
 impl Cluster {
     /// Starts the control plane, without nodes.
-    pub(super) async fn start(system: &ApiSystem, options: &ScaleOptions) -> anyhow::Result<Self> {
-        let servers = Servers::start_control_plane(system, &options.dir).await?;
+    pub(crate) async fn start(
+        system: &ApiSystem,
+        root: &Path,
+        node_count: u32,
+        rest_period: Duration,
+    ) -> anyhow::Result<Self> {
+        let servers = Servers::start_control_plane(system, root).await?;
         let cluster = Self {
             api: RetryingClient::new(servers.addresses.clone(), servers.tls.clone()),
             nodes: None,
             servers,
-            is_raftsman: *system == ApiSystem::Raftsman,
-            node_count: options.nodes,
-            rest_period: Duration::from_secs(options.rest_seconds),
+            is_raftsman: matches!(system, ApiSystem::Raftsman(_)),
+            node_count,
+            rest_period,
             idle_cores: 0.0,
             probes: 0,
         };
@@ -47,7 +51,7 @@ impl Cluster {
     }
 
     /// Starts the nodes' process, and waits until pods can be scheduled on every node.
-    pub(super) async fn start_nodes(&mut self, options: &ScaleOptions) -> anyhow::Result<()> {
+    pub(crate) async fn start_nodes(&mut self, without: &[Traffic]) -> anyhow::Result<()> {
         let directory = self.servers.directory();
         let protocol = if self.is_raftsman {
             Protocol::Streams {
@@ -58,14 +62,14 @@ impl Cluster {
         } else {
             Protocol::Api { server: self.servers.addresses[0], pki: directory.join("api") }
         };
-        let settings = Settings { protocol, nodes: options.nodes, without: options.without.clone() };
+        let settings = Settings { protocol, nodes: self.node_count, without: without.to_vec() };
         let file = directory.join("nodes.json");
         std::fs::write(&file, serde_json::to_vec(&settings)?)?;
 
         let arguments = ["bench".to_owned(), "nodes".to_owned(), file.display().to_string()];
         self.nodes = Some(Process::spawn(&std::env::current_exe()?, &arguments, &directory.join("nodes.log"))?);
 
-        for number in 0..options.nodes {
+        for number in 0..self.node_count {
             let path = format!("/api/v1/nodes/{}", nodes::name(number));
             while !is_schedulable(&self.api.get(&path).await?) {
                 self.pause(POLL_INTERVAL).await?;
@@ -158,7 +162,7 @@ impl Cluster {
     }
 
     /// Waits until exactly one master leads, and returns its index. All masters must be running.
-    pub(super) async fn leader(&mut self) -> anyhow::Result<usize> {
+    pub(crate) async fn leader(&mut self) -> anyhow::Result<usize> {
         loop {
             let mut leaders = Vec::new();
             for index in 0..self.servers.addresses.len() {

@@ -13,7 +13,7 @@ pub use options::ScaleOptions;
 use crate::api::ApiSystem;
 use crate::report::{Machine, print};
 use anyhow::{Context, anyhow, bail, ensure};
-use cluster::Cluster;
+pub(super) use cluster::Cluster;
 use futures::FutureExt as _;
 use futures::future::LocalBoxFuture;
 use options::Phase;
@@ -123,9 +123,11 @@ pub(crate) async fn scale(options: &ScaleOptions) -> anyhow::Result<()> {
     save(&report, options)?;
 
     let mut held = None;
-    for system in std::iter::once(ApiSystem::Raftsman).chain(options.kubernetes.clone().map(ApiSystem::Kubernetes)) {
-        let name = if system == ApiSystem::Raftsman { "raftsman" } else { "kubernetes" };
-        match Cluster::start(&system, options).await {
+    for system in
+        std::iter::once(ApiSystem::this_binary()?).chain(options.kubernetes.clone().map(ApiSystem::Kubernetes))
+    {
+        let name = system.name();
+        match Cluster::start(&system, &options.dir, options.nodes, Duration::from_secs(options.rest_seconds)).await {
             Ok(mut cluster) => {
                 let mut partial = PartialReport { report: &mut report, is_finished: false };
                 measure(&mut cluster, options, partial.report).await?;
@@ -203,7 +205,7 @@ fn run_step<'a>(
                 results.empty = Some(cluster.rest().await?);
             }
             Step::Nodes => {
-                cluster.start_nodes(options).await?;
+                cluster.start_nodes(&options.without).await?;
                 cluster.pause(cluster.rest_period).await?;
 
                 let rest = cluster.rest().await?;

@@ -65,7 +65,7 @@ struct SchedulerReport {
 /// Runs the benchmark and prints the report.
 pub(crate) async fn scheduler(options: &SchedulerOptions) -> anyhow::Result<()> {
     let machine = Machine::current();
-    let servers = Servers::start(&ApiSystem::Raftsman, &options.dir).await?;
+    let servers = Servers::start(&ApiSystem::this_binary()?, &options.dir).await?;
     let population = Population::connect(&servers).await?;
     population.create_nodes(options.nodes).await?;
     let mut rows = Vec::new();
