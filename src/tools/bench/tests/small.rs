@@ -155,6 +155,36 @@ fn logs_are_collected_shipped_and_searched() {
     std::fs::remove_dir(&directory).unwrap();
 }
 
+/// The benchmark itself fails unless each job has its effect, and its objects are gone afterwards.
+#[test]
+fn jobs_are_measured_at_two_sizes_or_skipped_with_a_reason() {
+    let directory = std::env::temp_dir().join(format!("bench-jobs-{}", std::process::id()));
+    std::fs::create_dir(&directory).unwrap();
+    let json = directory.join("figures.json");
+
+    let areas = "applies,access,admission,workloads,namespaces,commands,custom-resources,nodes,label-long-string";
+    let mut command = Command::new(env!("CARGO_BIN_EXE_raftsman"));
+    command.args(["bench", "jobs", "--size", "1", "--operations", "1", "--only", areas, "--dir"]).arg(&directory);
+    let output = command.arg("--json").arg(&json).output().unwrap();
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
+
+    let report: Value = serde_json::from_slice(&std::fs::read(&json).unwrap()).unwrap();
+    let jobs = report["jobs"].as_array().unwrap();
+    let measured: Vec<&Value> = jobs.iter().filter_map(|job| job["raftsman"].get("measured")).collect();
+    assert!(measured.len() >= 30, "{text}");
+    for cost in measured.iter().flat_map(|sizes| [&sizes[0], &sizes[1]]) {
+        assert!(cost["operations"] == 1 && cost["servers_ms"].as_f64().unwrap() > 0.0, "{cost}");
+    }
+
+    assert!(text.contains("helm-install on raftsman: skipped: needs --helm"), "{text}");
+    assert!(text.contains("dns-lookup on raftsman: skipped: needs real nodes"), "{text}");
+    assert!(report["memory"][0]["raftsman"]["measured"]["before_mb"].as_f64().unwrap() > 1.0, "{text}");
+
+    std::fs::remove_file(&json).unwrap();
+    std::fs::remove_dir(&directory).unwrap();
+}
+
 #[test]
 fn jobs_rejects_unknown_names_and_missing_programs() {
     for (flags, expected) in [(["--only", "role"], "role-binding"), (["--helm", "/absent"], "--helm /absent")] {
