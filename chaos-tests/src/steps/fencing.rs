@@ -6,6 +6,7 @@ use crate::measurements::Measurements;
 use crate::steps::BUSYBOX;
 use crate::steps::heartbeat_log::{Heartbeat, HeartbeatLog, uptime};
 use crate::steps::output_watcher::OutputWatcher;
+use crate::steps::replicated_volume;
 use crate::steps::volume_fencing::DiskHandover;
 use crate::time_limit::extended;
 use anyhow::{Context, Result, ensure};
@@ -503,6 +504,20 @@ pub fn overloaded(c: &Cluster, _: &mut Measurements) -> Result<()> {
     };
     let before = not_ready_events(c)?;
 
+    replicated_volume::write_during(c, || overload(c))?;
+    c.k("delete services -l flood=yes-it-is --timeout=60s")?;
+
+    ensure!(not_ready_events(c)? == before, "a live node was declared dead");
+    let last = log.last("keeper")?;
+    ensure!((&last.node, &last.instance) == (&first.node, &first.instance), "the fenced pod was restarted");
+    let gap = longest_gap(&log.heartbeats("keeper"));
+    ensure!(gap < 10.0, "the fenced pod stalled for {gap} s");
+
+    c.k("delete pod/keeper --timeout=30s").map(drop)
+}
+
+/// Floods the nodes while all CPUs are busy.
+fn overload(c: &Cluster) -> Result<()> {
     let spinners = std::thread::available_parallelism().map_or(4, |cores| cores.get() * 2);
     let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -516,17 +531,7 @@ pub fn overloaded(c: &Cluster, _: &mut Measurements) -> Result<()> {
         let flooded = flood(c);
         done.store(true, Relaxed);
         flooded
-    })?;
-
-    c.k("delete services -l flood=yes-it-is --timeout=60s")?;
-
-    ensure!(not_ready_events(c)? == before, "a live node was declared dead");
-    let last = log.last("keeper")?;
-    ensure!((&last.node, &last.instance) == (&first.node, &first.instance), "the fenced pod was restarted");
-    let gap = longest_gap(&log.heartbeats("keeper"));
-    ensure!(gap < 10.0, "the fenced pod stalled for {gap} s");
-
-    c.k("delete pod/keeper --timeout=30s").map(drop)
+    })
 }
 
 /// Repeatedly updates large Services, which are streamed to every node.

@@ -47,6 +47,11 @@ struct Writer {
 }
 
 impl Writer {
+    fn start(c: &Cluster) -> Result<Self> {
+        c.apply(&STATEFUL_SET.replace("IMAGE", BUSYBOX).replace("WRITER", WRITER))?;
+        Self::wait(c, "")
+    }
+
     /// Waits until the StatefulSet has a pod that is not on `former_node`, and has synced a write.
     fn wait(c: &Cluster, former_node: &str) -> Result<Self> {
         let mut found = None;
@@ -62,6 +67,12 @@ impl Writer {
         found.context("there is no writer")
     }
 
+    /// Only the pod's first container counts, which exits at its first failed write.
+    fn wait_for_write(&self, c: &Cluster) -> Result<()> {
+        let before = self.last("synced")?;
+        c.wait("the writer syncs again", TIMEOUT, || Ok(self.last("synced")? > before)).map(drop)
+    }
+
     /// The number in the last line that has this word.
     fn last(&self, word: &str) -> Result<u64> {
         let log = std::fs::read_to_string(&self.log)?;
@@ -72,14 +83,13 @@ impl Writer {
 }
 
 pub fn survives_its_node(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
-    c.apply(&STATEFUL_SET.replace("IMAGE", BUSYBOX).replace("WRITER", WRITER))?;
-    let first = Writer::wait(c, "")?;
+    let first = Writer::start(c)?;
     let volume = c.field("pvc data-ledger-0", ".spec.volumeName")?;
+    check_reported_protections(c, &first.node)?;
 
     c.host("stop", &first.node)?;
     std::thread::sleep(AGENT_OUTAGE);
-    let before = first.last("synced")?;
-    c.wait("the writer runs without its agent", TIMEOUT, || Ok(first.last("synced")? > before))?;
+    first.wait_for_write(c).context("without its agent")?;
 
     c.host("start", &first.node)?;
     wait_until_healthy(c, &volume)?;
@@ -95,6 +105,34 @@ pub fn survives_its_node(c: &Cluster, measurements: &mut Measurements) -> Result
 
     c.host("start", &first.node)?;
     wait_until_healthy(c, &volume)?;
+
+    remove(c)
+}
+
+/// Runs `work` beside a writer, none of whose writes may fail.
+pub(super) fn write_during(c: &Cluster, work: impl FnOnce() -> Result<()>) -> Result<()> {
+    let writer = Writer::start(c)?;
+    work()?;
+    writer.wait_for_write(c)?;
+
+    remove(c)
+}
+
+/// A host that refuses the flag, as a container does, serves volumes and says so on its Node.
+fn check_reported_protections(c: &Cluster, node: &str) -> Result<()> {
+    const FLAG: &str = "PR_SET_IO_FLUSHER";
+    let is_refused = std::fs::read_to_string(c.dir().join(node).join("node/volume-process/log"))?.contains(FLAG);
+
+    c.wait("the Node says whether the flag was refused", TIMEOUT, || {
+        let storage = c.field(&format!("node {node}"), r".metadata.annotations.raftsman\.io/replicated-storage")?;
+        Ok(storage.contains(FLAG) == is_refused)
+    })
+    .map(drop)
+}
+
+/// Deletes the writer and its claim, and checks that no node keeps anything of the volume.
+fn remove(c: &Cluster) -> Result<()> {
+    let volume = c.field("pvc data-ledger-0", ".spec.volumeName")?;
 
     c.k("delete statefulset ledger --cascade=foreground --timeout=60s")?;
     c.k("delete pvc data-ledger-0 --timeout=60s")?;
