@@ -8,6 +8,7 @@ use crate::faults::Fault as _;
 use crate::measurements::Measurements;
 use anyhow::{Result, ensure};
 use raftsman_api::replicated::HealthState;
+use serde_json::json;
 use std::time::Instant;
 
 /// No step here depends on which blocks are written.
@@ -48,13 +49,35 @@ pub fn pod_faults(c: &Cluster, _: &mut Measurements) -> Result<()> {
             inject_pod_fault(c, r#""powerCut""#)?;
 
             writer.check_all(c)?;
-            let [holder, ..] = testbed.wait_until_steady()?;
+            testbed.wait_until_steady()?;
             ensure!(writer.servers() == 2, "{} processes have served", writer.servers());
-
             c.kubectl(&["exec", &pod, "--", "sh", "-c", "test ! -s /data/note"])?.ok()?;
+
+            run_power_cut_scenario(c)?;
+            writer.check_all(c)?;
+            let [holder, ..] = testbed.wait_until_steady()?;
+            ensure!(writer.servers() == 3, "{} processes have served after the scenario", writer.servers());
+
             testbed.check_file_system(holder)
         })
     })
+}
+
+/// The command exits with 3 if the fault cannot run.
+fn run_power_cut_scenario(c: &Cluster) -> Result<()> {
+    let workload = format!("deployment/{NAME}");
+    let scenario = json!({
+        "targets": { "workloads": [workload] },
+        "probes": [{ "condition": format!("{workload}=Available") }],
+        "limits": { "answered": 1 },
+        "faults": [{ "fault": "power-cut", "target": workload, "at": "2s" }],
+    });
+
+    let directory = tempfile::tempdir()?;
+    let [file, report] = ["scenario.yaml", "report.html"].map(|name| directory.path().join(name));
+    std::fs::write(&file, scenario.to_string())?;
+
+    c.raftsman(&format!("chaos run {} --report {}", file.display(), report.display()))?.ok().map(drop)
 }
 
 fn inject_pod_fault(c: &Cluster, fault: &str) -> Result<()> {
