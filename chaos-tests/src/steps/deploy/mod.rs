@@ -3,6 +3,9 @@
 //! If `RAFTSMAN_PREVIOUS` names an older binary, the cluster is created with that and upgraded to the one under test.
 
 mod machines;
+mod replicated;
+
+pub use replicated::with_replicated_volume;
 
 use super::BUSYBOX;
 use crate::cluster::Cluster;
@@ -35,11 +38,10 @@ pub fn lifecycle(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     }
     (1..=4).try_for_each(|number| machines.trust(number))?;
 
-    // Symbols would only lengthen the uploads. A trailing byte makes another version of the binary.
-    let binary = machines.shell(&format!("command -v '{}'", c.raftsman.display()))?;
-    machines.shell(&format!("strip -o raftsman '{}'; cp raftsman next; echo >>next", binary.trim()))?;
+    let test = DeployTest::new(c, machines)?;
+    // A trailing byte makes another version of the binary.
+    test.machines.shell("cp raftsman next; echo >>next")?;
 
-    let test = DeployTest { c, machines };
     test.bad_input().context("bad input")?;
     measurements.add("deploy: three masters that are nodes, interrupted once", test.create().context("creation")?);
     test.start_application().context("application")?;
@@ -75,7 +77,15 @@ fn with_rack(host: &str) -> String {
     host.replace("roles:", "labels: { rack: r }, roles:")
 }
 
-impl DeployTest<'_> {
+impl<'a> DeployTest<'a> {
+    fn new(c: &'a Cluster, machines: Machines) -> Result<Self> {
+        // Symbols would only lengthen the uploads.
+        let binary = machines.shell(&format!("command -v '{}'", c.raftsman.display()))?;
+        machines.shell(&format!("strip -o raftsman '{}'", binary.trim()))?;
+
+        Ok(Self { c, machines })
+    }
+
     fn write_file(&self, hosts: &[&str], settings: &str) -> Result<()> {
         let hosts: String = hosts.iter().map(|host| format!("- {{ {host} }}\n")).collect();
         let ssh = "ssh: { user: admin, identityFile: client, configFile: ssh_config }";
