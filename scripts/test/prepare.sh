@@ -71,7 +71,7 @@ unpack_containerd() {
 install_tools() {
   local packages=("${build_packages[@]}" "${test_packages[@]}") components=()
   if selected "${kubectl_stages[@]}"; then packages+=("${chaos_packages[@]}"); fi
-  if selected e2e networks deploy; then packages+=("${e2e_packages[@]}"); fi
+  if selected e2e networks deploy volumes; then packages+=("${e2e_packages[@]}"); fi
   if selected networks deploy; then packages+=(socat); fi
   if selected differential-api differential-controllers differential-pods; then packages+=(openssl python3); fi
   if selected differential-api; then packages+=(python3-yaml); fi
@@ -87,7 +87,7 @@ install_tools() {
   if selected tests timing; then install_nextest || fail "cargo-nextest is required: see https://nexte.st"; fi
   if selected "${kubectl_stages[@]}"; then install_kubectl || fail "the end-to-end tests require kubectl"; fi
   if selected federation; then install_helm || fail "Helm is required: put helm or micromamba on the PATH"; fi
-  if selected networks deploy; then scripts/sshd.sh; fi
+  if selected networks deploy volumes; then scripts/sshd.sh; fi
   if selected differential-pods; then unpack_containerd || fail "failed to download Debian's containerd"; fi
   if selected differential-gateway; then unpack_nginx || fail "failed to download Debian's nginx"; fi
   if selected ecosystem; then scripts/promtool.sh --version; fi

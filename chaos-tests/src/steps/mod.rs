@@ -311,7 +311,6 @@ fn deaths() -> Vec<(&'static str, Step)> {
 fn clusters() -> Vec<(&'static str, Step)> {
     vec![
         ("deploy: a cluster is created, upgraded, resized and changed over SSH", deploy::lifecycle),
-        ("deploy: it spares the second copy of a volume, and --destroy keeps all", deploy::with_replicated_volume),
         ("backup: each copy of a volume says what it is worth", volume_backup_quality::is_reported),
         ("families: pods and Services respond over IPv4 and IPv6", dual_stack::connectivity),
         ("tiebreaker: it wins only when it must, and hands over", tiebreaker::leads_last),

@@ -12,7 +12,7 @@ mod schedule;
 mod testbed;
 mod workload;
 
-use crate::steps::Step;
+use crate::steps::{Step, deploy};
 use anyhow::{Context, Result};
 
 pub(super) fn steps() -> Vec<(&'static str, Step)> {
@@ -24,6 +24,7 @@ pub(super) fn steps() -> Vec<(&'static str, Step)> {
         ("volumes: recovery from one survivor", operations::recover),
         ("volumes: adoption after a restore", operations::adopt),
         ("volumes: moves, rebuilds and limits on four nodes", four_nodes::moves_and_limits),
+        ("volumes: deploy spares a second copy, and --destroy keeps all", deploy::with_replicated_volume),
     ]
 }
 
