@@ -1,52 +1,44 @@
-//! `raftsman-e2e NAME [--lane LANE] [WORDS]`: runs end-to-end steps on the running local cluster NAME.
-//! `--lane` selects one lane, and WORDS select the steps whose names contain any of them; by default all steps
-//! run, except those of `s3`, which need SeaweedFS's `weed` in `RAFTSMAN_WEED`, of `opensearch`, which need its conda
-//! environment in `RAFTSMAN_OPENSEARCH`, of `postgres`, which need its image, and of `ecosystem`, which need Patroni's
-//! image and a conda environment with Prometheus and Traefik in `RAFTSMAN_ECOSYSTEM`. The lanes `upgrade` and `formats`
-//! also run only on request. They need no running cluster, but old binaries: in `RAFTSMAN_PREVIOUS`, and in
-//! `RAFTSMAN_FORMAT_1` to `RAFTSMAN_FORMAT_4`. The lane `volumes` runs only on request too, and needs no running
-//! cluster, but the images of Python, PostgreSQL and MariaDB in `RAFTSMAN_IMAGES`.
-//! `RAFTSMAN` and `KUBECTL` override the binaries on the PATH.
+//! Runs end-to-end steps on a local cluster.
 
+use clap::{Parser, ValueEnum};
 use raftsman_chaos_tests::cluster::Cluster;
 use raftsman_chaos_tests::measurements::Measurements;
 use raftsman_chaos_tests::steps::{self, Lane, Skipped};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Instant;
 
+/// Runs end-to-end steps on a local cluster.
+///
+/// The stages in scripts/test prepare what each lane needs: its images, old binaries or third-party programs.
+#[derive(Parser)]
+struct Options {
+    /// A cluster that `raftsman up --name` has started, or the name for those that a lane creates for itself.
+    name: String,
+    /// The lane to run. By default, all lanes run that need nothing but the default images.
+    #[arg(long)]
+    lane: Option<Lane>,
+    /// Run only the steps whose names contain any of these.
+    words: Vec<String>,
+    /// The binary under test.
+    #[arg(long, env = "RAFTSMAN", default_value = "raftsman")]
+    raftsman: PathBuf,
+    #[arg(long, env = "KUBECTL", default_value = "kubectl")]
+    kubectl: PathBuf,
+}
+
 fn main() -> ExitCode {
-    let mut args = std::env::args().skip(1);
-    let Some(name) = args.next().filter(|name| !name.starts_with('-')) else {
-        eprintln!(
-            "usage: raftsman-e2e NAME [--lane LANE] [WORDS]; start the cluster with `raftsman up --name NAME` first"
-        );
-        return ExitCode::from(2);
+    let Options { name, lane, words: filters, raftsman, kubectl } = Options::parse();
+    let cluster = Cluster { name, raftsman, kubectl };
+
+    let chosen = lane.map_or_else(steps::all, Lane::steps);
+    let changes_cluster = !lane.is_some_and(Lane::creates_own_clusters);
+    // Each of its steps needs the sample, and repairing the cluster needs kubectl, which this lane does without.
+    let stops_at_failure = lane == Some(Lane::Smoke);
+    let lane_flag = match lane.and_then(|lane| lane.to_possible_value()) {
+        Some(value) => format!(" --lane {}", value.get_name()),
+        None => String::new(),
     };
-
-    let mut filters: Vec<String> = args.collect();
-    let mut chosen = steps::all();
-    let mut changes_cluster = true;
-    let mut stops_at_failure = false;
-    let mut lane_flag = String::new();
-    if filters.first().is_some_and(|filter| filter == "--lane") {
-        let Some(lane) = filters.get(1).and_then(|name| Lane::from_name(name)) else {
-            eprintln!(
-                "--lane must be one of smoke, life, deaths, clusters, restores, losses, fence, overload, federation, \
-                 upgrade, formats, s3, opensearch, postgres, ecosystem or volumes"
-            );
-            return ExitCode::from(2);
-        };
-
-        chosen = lane.steps();
-        changes_cluster = !lane.creates_own_clusters();
-        // Each of its steps needs the sample, and repairing the cluster needs kubectl, which this lane does without.
-        stops_at_failure = lane == Lane::Smoke;
-        lane_flag = format!(" --lane {}", filters[1]);
-        filters.drain(..2);
-    }
-
-    let binary = |variable: &str, default: &str| std::env::var_os(variable).unwrap_or_else(|| default.into()).into();
-    let cluster = Cluster { name, raftsman: binary("RAFTSMAN", "raftsman"), kubectl: binary("KUBECTL", "kubectl") };
 
     let mut measurements = Measurements::default();
     let mut passed = 0;

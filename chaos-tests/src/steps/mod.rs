@@ -33,6 +33,7 @@ mod expired;
 mod failover;
 mod federation;
 mod federation_chaos;
+mod federation_helm;
 mod federation_manual;
 mod federation_membership;
 mod federation_placement;
@@ -43,6 +44,7 @@ mod file_server;
 mod gateway_api;
 mod heartbeat_log;
 mod history;
+mod hung_masters;
 mod idle_connections;
 mod ingress;
 mod job;
@@ -65,12 +67,14 @@ mod network;
 mod network_disk;
 mod network_policy;
 mod network_policy_matrix;
+mod networks;
 mod node;
 mod node_loss;
 mod node_metrics;
 mod oidc;
 mod output_watcher;
 mod paired_writer;
+mod pod_faults;
 mod pod_fields;
 mod poller;
 mod postgres;
@@ -96,12 +100,14 @@ mod seaweedfs;
 mod service_accounts;
 mod short_outage;
 mod smoke;
+mod ssh_changes;
 mod stateful_set;
 mod static_pod;
 mod storage;
 mod streams;
 mod support_bundle;
 mod systemd;
+mod tenants;
 mod tiebreaker;
 mod up_script;
 mod upgrade;
@@ -136,7 +142,7 @@ pub(crate) const BUSYBOX: &str = "raftsman.local/busybox:1";
 const IDLE_COMMAND: &str = "trap exit TERM; sleep 1000 & wait";
 
 /// A sequence of steps. Lanes that change different clusters can run in parallel.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Lane {
     /// The sample through a leader kill, a node loss and a restore. It asserts no latency, so the machine may be busy.
     Smoke,
@@ -152,54 +158,58 @@ pub enum Lane {
     /// Node and pod failures, and master failures during long-running operations.
     Losses,
     /// Nodes partitioned for longer than their pods may run, and a power loss of the whole cluster.
+    #[value(name = "fence")]
     Fencing,
     /// Saturates all CPUs, so it must not run in parallel with a step that asserts a latency.
     Overload,
     /// Several clusters, which each step creates for itself.
     Federation,
-    /// Upgrades from the previous release, whose binary is built only on request, so it is not part of [`all`].
+    /// Upgrades from the previous release, whose binary is built only on request.
     Upgrade,
-    /// The data of each stored format. It needs a binary of each, so it is not part of [`all`].
+    /// The data of each stored format. It needs a binary of each.
     Formats,
-    /// Backups to a real object store. It needs SeaweedFS, so it is not part of [`all`].
+    /// Backups to a real object store. It needs SeaweedFS.
     S3,
-    /// Log shipping to a real OpenSearch. It must be installed, so this is not part of [`all`].
+    /// Log shipping to a real OpenSearch. It must be installed.
+    #[value(name = "opensearch")]
     OpenSearch,
-    /// PostgreSQL loses its node. Its image is built only on request, so it is not part of [`all`].
+    /// PostgreSQL loses its node. Its image is built only on request.
     Postgres,
-    /// Third-party programs. Their images are built only on request, so it is not part of [`all`].
+    /// Third-party programs. Their images are built only on request.
     Ecosystem,
-    /// Replicated volumes under faults. It takes over an hour, so it is not part of [`all`].
+    /// Replicated volumes under faults. It takes over an hour.
     Volumes,
+    /// One tenant at its limits while another works.
+    Tenants,
+    /// The effect and the end of each fault that `raftsman chaos` injects into a pod.
+    PodFaults,
+    /// Helm releases on three clusters under constant requests. It needs Helm.
+    Helm,
+    /// Stores and masters that hang for longer than a fencing lease.
+    Hung,
+    /// The tutorial on several networks, and a cloud provider.
+    Networks,
+    /// Changes to a running cluster over SSH, and its removal.
+    Changes,
 }
 
 impl Lane {
-    /// Parses the value of `--lane`.
-    pub fn from_name(name: &str) -> Option<Self> {
-        match name {
-            "smoke" => Some(Self::Smoke),
-            "life" => Some(Self::Life),
-            "deaths" => Some(Self::Deaths),
-            "clusters" => Some(Self::Clusters),
-            "restores" => Some(Self::Restores),
-            "losses" => Some(Self::Losses),
-            "fence" => Some(Self::Fencing),
-            "overload" => Some(Self::Overload),
-            "federation" => Some(Self::Federation),
-            "upgrade" => Some(Self::Upgrade),
-            "formats" => Some(Self::Formats),
-            "s3" => Some(Self::S3),
-            "opensearch" => Some(Self::OpenSearch),
-            "postgres" => Some(Self::Postgres),
-            "ecosystem" => Some(Self::Ecosystem),
-            "volumes" => Some(Self::Volumes),
-            _ => None,
-        }
-    }
-
     /// Whether the steps leave the given cluster unchanged, so that another lane can use it meanwhile.
     pub fn creates_own_clusters(self) -> bool {
-        matches!(self, Self::Clusters | Self::Federation | Self::Upgrade | Self::Formats | Self::Volumes)
+        matches!(
+            self,
+            Self::Clusters
+                | Self::Federation
+                | Self::Upgrade
+                | Self::Formats
+                | Self::Volumes
+                | Self::Tenants
+                | Self::PodFaults
+                | Self::Helm
+                | Self::Hung
+                | Self::Networks
+                | Self::Changes
+        )
     }
 
     /// The lane's steps with their names.
@@ -227,11 +237,17 @@ impl Lane {
             Self::Postgres => vec![("postgres: the database survives its node", postgres::survives_its_node)],
             Self::Ecosystem => ecosystem::steps(),
             Self::Volumes => replicated::steps(),
+            Self::Tenants => tenants::steps(),
+            Self::PodFaults => pod_faults::steps(),
+            Self::Helm => federation_helm::steps(),
+            Self::Hung => hung_masters::steps(),
+            Self::Networks => networks::steps(),
+            Self::Changes => ssh_changes::steps(),
         }
     }
 }
 
-/// All steps with their names.
+/// The steps of the lanes that need nothing but the default images, with their names.
 pub fn all() -> Vec<(&'static str, Step)> {
     let lanes = [
         Lane::Deaths,
