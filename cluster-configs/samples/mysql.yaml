@@ -25,7 +25,8 @@ spec:
         volumeMounts:
         - { name: data, mountPath: /var/lib/mysql }
       volumes:
-      # The data survives the web pods, but is lost with the database pod.
+      # The rows are lost with the database pod. Where it can, `raftsman up` mounts mysql-claim.yaml instead. Applying this
+      # file afterwards gives the next pod an emptyDir again, and leaves the rows in the claim.
       - name: data
         emptyDir: {}
 ---

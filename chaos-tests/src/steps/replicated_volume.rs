@@ -147,8 +147,12 @@ fn remove(c: &Cluster) -> Result<()> {
     Ok(())
 }
 
-fn wait_until_healthy(c: &Cluster, volume: &str) -> Result<()> {
-    let record = || c.field(&format!("pv {volume}"), r".metadata.annotations.raftsman\.io/replication");
+pub(super) fn wait_until_healthy(c: &Cluster, volume: &str) -> Result<()> {
+    c.wait("the volume has three healthy copies", TIMEOUT, || is_healthy(c, volume)).map(drop)
+}
 
-    c.wait("the volume has three healthy copies", TIMEOUT, || Ok(record()?.contains(r#""state":"Healthy""#))).map(drop)
+pub(super) fn is_healthy(c: &Cluster, volume: &str) -> Result<bool> {
+    let record = c.field(&format!("pv {volume}"), r".metadata.annotations.raftsman\.io/replication")?;
+
+    Ok(record.contains(r#""state":"Healthy""#))
 }

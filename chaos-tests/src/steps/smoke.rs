@@ -1,26 +1,41 @@
-//! The steps of the default test run: the sample is deployed, and responds after a leader kill, a node loss and a restore.
+//! The steps of the default test run: the sample is deployed, and keeps its rows through a leader kill, a node loss and a
+//! restore.
 //!
 //! They check outcomes only, and tolerate elections at any time. The other lanes check how long each recovery takes.
 
 use crate::cluster::Cluster;
 use crate::measurements::Measurements;
-use crate::steps::Step;
+use crate::steps::replicated_volume::is_healthy;
+use crate::steps::s3_backup::BackupSection;
+use crate::steps::{Skipped, Step};
 use anyhow::{Context, Result, ensure};
+use serde_json::json;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Ends a step that hangs; it is not a bound on the recovery.
 const TIMEOUT: Duration = Duration::from_secs(240);
 
+const CLAIM: &str = "mysql-sample";
+/// What `raftsman up` says if the machine or an earlier deployment keeps the sample from getting its claim.
+const EMPTY_DIR_REASONS: [&str; 3] =
+    ["/dev/fuse cannot be opened", "no loop device is available", "An existing database keeps its volume"];
+
 pub fn steps() -> Vec<(&'static str, Step)> {
     vec![
         ("smoke: the sample is deployed and responds through every node", deploy_sample),
         ("smoke: the leader is killed, and no write is lost", kill_leader),
-        ("smoke: a node is lost, and its pods run elsewhere", lose_node),
-        ("smoke: the cluster is restored from a backup", restore_backup),
+        ("smoke: the database's node is lost, and its pods run elsewhere with every row", lose_node),
+        ("smoke: the cluster and the sample's rows are restored from a backup", restore_backup),
     ]
 }
 
 fn deploy_sample(cluster: &Cluster, _: &mut Measurements) -> Result<()> {
+    let output = up(cluster, "--sample")?;
+    let is_excused = EMPTY_DIR_REASONS.iter().any(|reason| output.contains(reason));
+    ensure!(is_excused || output.contains(&format!("on the replicated claim {CLAIM}")), "up printed: {output}");
+
+    // If this changed the database's template, the pod that replaces it after the loss of its node would lack the rows.
     up(cluster, "--sample")?;
     wait_for_sample(cluster, &cluster.nodes())
 }
@@ -45,15 +60,22 @@ fn kill_leader(cluster: &Cluster, _: &mut Measurements) -> Result<()> {
 }
 
 fn lose_node(cluster: &Cluster, _: &mut Measurements) -> Result<()> {
-    let victim =
-        wait_for(cluster, "a web pod is ready", || ready_pod_nodes(cluster, "app=myweb")?.pop().context("none is"))?;
+    wait_for_copies(cluster)?;
+    let rows = read_rows(cluster)?;
+
+    let victim = wait_for(cluster, "the database is ready", || {
+        ready_pod_nodes(cluster, "app=mysql")?.pop().context("no pod is")
+    })?;
     cluster.host("kill", &victim)?;
 
     let survivors: Vec<&str> = cluster.nodes().into_iter().filter(|node| *node != victim).collect();
     wait_for_sample(cluster, &survivors)?;
 
     cluster.host("start", &victim)?;
-    wait_for_sample(cluster, &cluster.nodes())
+    wait_for_copies(cluster)?;
+    wait_for_sample(cluster, &cluster.nodes())?;
+
+    check_rows(cluster, &rows)
 }
 
 fn restore_backup(cluster: &Cluster, _: &mut Measurements) -> Result<()> {
@@ -63,21 +85,71 @@ fn restore_backup(cluster: &Cluster, _: &mut Measurements) -> Result<()> {
     std::fs::write(&passphrase, "correct horse battery staple\n")?;
     let files = format!("{} --passphrase-file {}", backup.display(), passphrase.display());
 
+    let settings = json!({ "volumes": true, "dir": dir.path().join("volumes"), "passphraseFile": passphrase });
+    let section = BackupSection::add(cluster, &settings)?;
+    for master in cluster.masters() {
+        cluster.host("restart", master)?;
+    }
+
+    let rows = read_rows(cluster)?;
     write_marker(cluster, "before-backup")?;
     cluster.raftsman(&format!("backup --with-keys {files}"))?.ok().context("raftsman backup")?;
     write_marker(cluster, "after-backup")?;
 
+    drop(section);
     cluster.raftsman(&format!("down --name {}", cluster.name))?.ok().context("raftsman down")?;
     // The sample's objects must come from the backup.
     up(cluster, &format!("--no-sample --restore {files}"))?;
+    cluster.raftsman("restore --volumes")?.ok().context("raftsman restore --volumes")?;
 
     check_marker(cluster, &cluster.masters(), "before-backup")?;
-    wait_for_sample(cluster, &cluster.nodes())
+    wait_for_sample(cluster, &cluster.nodes())?;
+
+    check_rows(cluster, &rows)
 }
 
-fn up(cluster: &Cluster, flags: &str) -> Result<()> {
+fn up(cluster: &Cluster, flags: &str) -> Result<String> {
     let line = format!("up --name {} --timeout {} {flags}", cluster.name, TIMEOUT.as_secs());
-    cluster.raftsman(&line)?.ok().with_context(|| format!("raftsman {line}")).map(drop)
+    cluster.raftsman(&line)?.ok().with_context(|| format!("raftsman {line}"))
+}
+
+/// The volume of the sample's claim, if it has one.
+fn find_volume(cluster: &Cluster) -> Result<Option<String>> {
+    let list = || cluster.raftsman("get pvc -o jsonpath={.items[*].spec.volumeName}")?.ok();
+
+    Ok(wait_for(cluster, "the claims are listed", list)?.split_whitespace().next().map(str::to_owned))
+}
+
+/// A volume survives the loss of a node only if its other copies are healthy.
+fn wait_for_copies(cluster: &Cluster) -> Result<()> {
+    let Some(volume) = find_volume(cluster)? else { return Ok(()) };
+
+    cluster.wait("the volume has three healthy copies", TIMEOUT, || is_healthy(cluster, &volume)).map(drop)
+}
+
+/// A row has the time of its visit, so an empty database cannot get the same rows again.
+fn read_rows(cluster: &Cluster) -> Result<BTreeSet<String>> {
+    let rows = wait_for(cluster, "the database responds", || {
+        let pod = cluster.ready_pods("app=mysql")?.pop().context("no pod is ready")?;
+        let client = format!("exec -i {pod} -- mariadb --no-defaults -h127.0.0.1 -p123456 --skip-column-names");
+
+        cluster.raftsman_with(&client, "SELECT * FROM sample.visits")?.ok()
+    })?;
+    ensure!(!rows.is_empty(), "the database has no rows");
+
+    Ok(rows.lines().map(str::to_owned).collect())
+}
+
+fn check_rows(cluster: &Cluster, expected: &BTreeSet<String>) -> Result<()> {
+    if find_volume(cluster)?.is_none() {
+        return Err(Skipped("the sample responds, but has no claim that could keep its rows").into());
+    }
+
+    let rows = read_rows(cluster)?;
+    let lost: Vec<&String> = expected.difference(&rows).collect();
+    ensure!(lost.is_empty(), "{} of {} rows are lost: {lost:?}", lost.len(), expected.len());
+
+    Ok(())
 }
 
 /// Waits until all of the sample's pods are ready on `nodes`, and each of these serves a page from the database.

@@ -50,8 +50,7 @@ fn deploy(c: &Cluster, mut workload: Workload) -> Result<()> {
 
 fn create_user(c: &Cluster) -> Result<()> {
     let sql = format!("CREATE DATABASE {USER}; CREATE USER {USER}; GRANT ALL ON {USER}.* TO {USER}");
-    // The image does not sync the marker of its first start, without which it would start afresh.
-    let script = format!("mariadb --no-defaults -h127.0.0.1 -p{ROOT_PASSWORD} -e '{sql}' && sync -f /var/lib/mysql");
+    let script = format!("mariadb --no-defaults -h127.0.0.1 -p{ROOT_PASSWORD} -e '{sql}'");
 
     c.kubectl(&["exec", &format!("deployment/{NAME}"), "--", "sh", "-c", &script])?.ok().map(drop)
 }

@@ -19,6 +19,7 @@ pub mod progress;
 mod restart;
 mod restore;
 mod sample;
+mod sample_database;
 mod sample_images;
 mod selection;
 pub mod status;

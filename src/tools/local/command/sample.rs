@@ -1,6 +1,7 @@
 //! The sample application: a web tier and a database, from cluster-configs/samples.
 
 use crate::command::progress::Progress;
+use crate::command::sample_database::{self, CLAIM, Storage};
 use crate::command::{image, sample_images};
 use crate::plan::LocalCluster;
 use anyhow::{Context, bail};
@@ -17,10 +18,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 pub const PORT: u16 = 30001;
 /// Text that appears on the page once the database responds.
 const READY_MARKER: &str = "Visits so far";
-const MANIFESTS: [(&str, &str); 2] = [
-    ("mysql.yaml", include_str!("../../../../cluster-configs/samples/mysql.yaml")),
-    ("myweb.yaml", include_str!("../../../../cluster-configs/samples/myweb.yaml")),
-];
+const WEB_MANIFEST: &str = include_str!("../../../../cluster-configs/samples/myweb.yaml");
 const IMAGES: [&str; 2] = ["raftsman.local/mariadb:1", "raftsman.local/tomcat-sample:1"];
 
 /// The objects that the manifests create.
@@ -80,6 +78,7 @@ pub struct Sample {
     pub url: String,
     /// Summary lines of its page.
     pub page: Vec<String>,
+    pub storage: Storage,
 }
 
 /// Applies the sample and waits until it responds.
@@ -90,10 +89,12 @@ pub async fn deploy(
     progress: &mut Progress,
 ) -> anyhow::Result<Sample> {
     progress.begin("sample");
-    for (name, text) in MANIFESTS {
-        raftsman_cli::apply::apply_text(api, name, text).await?;
-    }
-    wait_until_serving(cluster, timeout, progress).await
+
+    // The web pods find the database's Service in their environment, so it comes first.
+    let storage = sample_database::deploy(cluster, api, progress).await?;
+    raftsman_cli::apply::apply_text(api, "myweb.yaml", WEB_MANIFEST).await?;
+
+    wait_until_serving(cluster, storage, timeout, progress).await
 }
 
 /// The existing sample, if all its objects exist and it responds in time. The user's changes to it are kept.
@@ -101,9 +102,10 @@ pub async fn check_existing(cluster: &LocalCluster, api: &Cluster, progress: &mu
     for path in OBJECTS {
         api.read(path).await.ok()?;
     }
+    let storage = sample_database::observe(api).await.ok()?;
 
     progress.begin("sample");
-    match wait_until_serving(cluster, EXISTING_SAMPLE_TIMEOUT, progress).await {
+    match wait_until_serving(cluster, storage, EXISTING_SAMPLE_TIMEOUT, progress).await {
         Ok(sample) => Some(sample),
         Err(error) => {
             progress.done("");
@@ -115,6 +117,7 @@ pub async fn check_existing(cluster: &LocalCluster, api: &Cluster, progress: &mu
 
 async fn wait_until_serving(
     cluster: &LocalCluster,
+    storage: Storage,
     timeout: Duration,
     progress: &mut Progress,
 ) -> anyhow::Result<Sample> {
@@ -132,16 +135,23 @@ async fn wait_until_serving(
 
         progress.update(&state);
         if start.elapsed() > timeout {
-            bail!(
-                "the sample did not respond at {url} within {} s ({state}); check `raftsman get pods` and `raftsman describe pods`",
-                timeout.as_secs()
-            );
+            bail!("the sample did not respond at {url} within {} s ({state}); {}", timeout.as_secs(), advice(&storage));
         }
         tokio::time::sleep(Duration::from_millis(250)).await;
     };
 
     progress.done(&format!("serving at {url}"));
-    Ok(Sample { url, page })
+    Ok(Sample { url, page, storage })
+}
+
+/// For a sample that does not respond. A cluster that was restored without the data of its volumes has lost the claim's.
+fn advice(storage: &Storage) -> String {
+    match storage {
+        Storage::Replicated => format!(
+            "check `raftsman describe pods` and `raftsman volume describe {CLAIM}`. If the volume is lost, `raftsman delete rc/mysql pvc/{CLAIM}` and `raftsman up --sample` start an empty database"
+        ),
+        _ => "check `raftsman get pods` and `raftsman describe pods`".to_owned(),
+    }
 }
 
 /// The lines that show the responding pod and the visit count, without HTML tags.

@@ -493,6 +493,7 @@ fn next_steps(cluster: &LocalCluster, flags: &str, sample: Option<&sample::Sampl
         for line in &sample.page {
             raftsman_client::outln!("  {line}");
         }
+        raftsman_client::outln!("{}", sample.storage);
         raftsman_client::outln!();
     }
 
