@@ -21,7 +21,7 @@ pub fn restore_from_mock(c: &Cluster, measurements: &mut Measurements) -> Result
 
 /// On this machine's address in the cluster's network.
 pub(super) fn start_mock(c: &Cluster) -> Result<MockS3> {
-    let config: Value = serde_yaml::from_str(&std::fs::read_to_string(c.dir().join("n1/config.yaml"))?)?;
+    let config: Value = serde_yaml::from_str(&std::fs::read_to_string(c.dir().join("m1/config.yaml"))?)?;
     let bridge = config["insecureRegistries"][0].as_str().context("the bridge's address")?;
 
     Ok(MockS3::start(bridge.parse()?)?)
