@@ -4,7 +4,7 @@
 //!
 //! Mirrors Kubernetes' `plugin/pkg/admission/storage/storageobjectinuseprotection/admission.go`.
 
-use super::{AdmissionContext, AdmissionPlugin, Operation};
+use super::{AdmissionContext, AdmissionPlugin, Operation, Reads};
 use crate::webhook_client::PlanError;
 use raftsman_api::volumes::ATTRIBUTES_CLASS_PROTECTION;
 use raftsman_apimachinery::meta;
@@ -15,6 +15,10 @@ pub(super) struct AttributesClassProtection;
 impl AdmissionPlugin for AttributesClassProtection {
     fn name(&self) -> &'static str {
         "VolumeAttributesClassProtection"
+    }
+
+    fn reads(&self) -> Reads {
+        Reads::Unrelated
     }
 
     fn mutate(&self, review: &mut AdmissionContext<'_>) -> Result<(), PlanError> {

@@ -2,7 +2,7 @@
 //!
 //! Mirrors Kubernetes' `plugin/pkg/admission/storage/persistentvolume/resize/admission.go`.
 
-use super::{AdmissionContext, AdmissionPlugin, Operation};
+use super::{AdmissionContext, AdmissionPlugin, Operation, Reads};
 use crate::webhook_client::PlanError;
 use crate::write::Effects;
 use raftsman_apimachinery::quantity::Quantity;
@@ -26,6 +26,10 @@ fn allows_expansion(view: &View, class: &str) -> bool {
 impl AdmissionPlugin for ClaimResize {
     fn name(&self) -> &'static str {
         "PersistentVolumeClaimResize"
+    }
+
+    fn reads(&self) -> Reads {
+        Reads::Unrelated
     }
 
     fn validate(&self, review: &AdmissionContext<'_>, _effects: &mut Effects) -> Result<(), PlanError> {

@@ -2,7 +2,7 @@
 //!
 //! Mirrors Kubernetes' `staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/customresource_handler.go`.
 
-use super::{AdmissionContext, AdmissionPlugin, Operation};
+use super::{AdmissionContext, AdmissionPlugin, Operation, Reads};
 use crate::webhook_client::PlanError;
 use raftsman_apimachinery::status::Status;
 use raftsman_resources::crd::CRDS;
@@ -15,6 +15,10 @@ pub(super) struct CrdLifecycle;
 impl AdmissionPlugin for CrdLifecycle {
     fn name(&self) -> &'static str {
         "CustomResourceDefinitionLifecycle"
+    }
+
+    fn reads(&self) -> Reads {
+        Reads::Unrelated
     }
 
     fn mutate(&self, review: &mut AdmissionContext<'_>) -> Result<(), PlanError> {

@@ -1,7 +1,7 @@
 //! Reserves the Services that implement ServiceImports. Nodes serve them under `clusterset.local` by their name alone, so
 //! writing one needs the same permission as writing a ServiceImport.
 
-use super::{AdmissionContext, AdmissionPlugin, Operation};
+use super::{AdmissionContext, AdmissionPlugin, Operation, Reads};
 use crate::auth::Attributes;
 use crate::webhook_client::PlanError;
 use crate::write::Effects;
@@ -16,6 +16,10 @@ pub(super) struct DerivedService;
 impl AdmissionPlugin for DerivedService {
     fn name(&self) -> &'static str {
         "FederationDerivedService"
+    }
+
+    fn reads(&self) -> Reads {
+        Reads::Unrelated
     }
 
     fn validate(&self, review: &AdmissionContext<'_>, _: &mut Effects) -> Result<(), PlanError> {

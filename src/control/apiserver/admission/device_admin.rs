@@ -2,7 +2,7 @@
 //!
 //! Mirrors Kubernetes' `pkg/registry/resource/utils.go`.
 
-use super::{AdmissionContext, AdmissionPlugin, Operation};
+use super::{AdmissionContext, AdmissionPlugin, Operation, Reads};
 use crate::webhook_client::PlanError;
 use crate::write::Effects;
 use raftsman_api::devices::ADMIN_ACCESS_LABEL;
@@ -61,6 +61,10 @@ fn invalid(review: &AdmissionContext<'_>, causes: Vec<Cause>) -> PlanError {
 impl AdmissionPlugin for DeviceAdminAccess {
     fn name(&self) -> &'static str {
         "DeviceAdminAccess"
+    }
+
+    fn reads(&self) -> Reads {
+        Reads::Unrelated
     }
 
     /// An invalid object never reaches the validating phase, so the error is reported here together with the others.

@@ -2,7 +2,7 @@
 //!
 //! Mirrors Kubernetes' `pkg/registry/rbac/escalation_check.go` and `pkg/registry/rbac/validation/rule.go`.
 
-use super::{AdmissionContext, AdmissionPlugin, Operation};
+use super::{AdmissionContext, AdmissionPlugin, Operation, Reads};
 use crate::auth::{Attributes, Authorizer as _, Decision, MASTERS, Rbac, Rule, equivalent_verb, uncovered};
 use crate::webhook_client::PlanError;
 use crate::write::Effects;
@@ -22,6 +22,10 @@ pub(super) struct Escalation(pub(super) Arc<Rbac>);
 impl AdmissionPlugin for Escalation {
     fn name(&self) -> &'static str {
         "RBACEscalation"
+    }
+
+    fn reads(&self) -> Reads {
+        Reads::Unrelated
     }
 
     fn validate(&self, review: &AdmissionContext<'_>, _: &mut Effects) -> Result<(), PlanError> {

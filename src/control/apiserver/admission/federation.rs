@@ -1,6 +1,6 @@
 //! Reserves a federation's namespaces for administrators, and limits what a member can store on its hub.
 
-use super::{AdmissionContext, AdmissionPlugin, Operation};
+use super::{AdmissionContext, AdmissionPlugin, Operation, Reads};
 use crate::auth::Attributes;
 use crate::webhook_client::PlanError;
 use crate::write::Effects;
@@ -20,6 +20,10 @@ pub(super) struct Federation;
 impl AdmissionPlugin for Federation {
     fn name(&self) -> &'static str {
         "FederationMembership"
+    }
+
+    fn reads(&self) -> Reads {
+        Reads::Unrelated
     }
 
     fn validate(&self, review: &AdmissionContext<'_>, _: &mut Effects) -> Result<(), PlanError> {

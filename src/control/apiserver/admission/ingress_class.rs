@@ -3,7 +3,7 @@
 //! Mirrors Kubernetes' `plugin/pkg/admission/network/defaultingressclass/admission.go`.
 
 use super::default_class::DefaultClass;
-use super::{AdmissionContext, AdmissionPlugin, Operation};
+use super::{AdmissionContext, AdmissionPlugin, Operation, Reads};
 use crate::webhook_client::PlanError;
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::{At, set};
@@ -24,6 +24,10 @@ const LEGACY_CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
 impl AdmissionPlugin for DefaultIngressClass {
     fn name(&self) -> &'static str {
         "DefaultIngressClass"
+    }
+
+    fn reads(&self) -> Reads {
+        Reads::Unrelated
     }
 
     fn mutate(&self, review: &mut AdmissionContext<'_>) -> Result<(), PlanError> {

@@ -3,7 +3,7 @@
 //!
 //! Mirrors Kubernetes' `plugin/pkg/admission/limitranger/admission.go`.
 
-use super::{AdmissionContext, AdmissionPlugin, Operation};
+use super::{AdmissionContext, AdmissionPlugin, Operation, Reads};
 use crate::webhook_client::PlanError;
 use crate::write::Effects;
 use k8s_openapi::api::core::v1::{LimitRange, LimitRangeSpec};
@@ -14,11 +14,17 @@ use raftsman_resources::kind::Subresource;
 use raftsman_resources::limits;
 use raftsman_state::{Resource, View};
 
+const RESOURCE: &str = "limitranges";
+
 pub(super) struct LimitRanger;
 
 impl AdmissionPlugin for LimitRanger {
     fn name(&self) -> &'static str {
         "LimitRanger"
+    }
+
+    fn reads(&self) -> Reads {
+        Reads::resources(&[RESOURCE])
     }
 
     fn mutate(&self, review: &mut AdmissionContext<'_>) -> Result<(), PlanError> {
@@ -57,6 +63,6 @@ fn applies_to(review: &AdmissionContext<'_>) -> bool {
 }
 
 fn ranges(view: &View, namespace: &str) -> impl Iterator<Item = LimitRangeSpec> {
-    let all = view.list(&Resource::from("limitranges"), Some(namespace));
+    let all = view.list(&Resource::from(RESOURCE), Some(namespace));
     all.filter_map(|object| object.typed(decoded::<LimitRange>).ok()?.spec.clone())
 }

@@ -44,6 +44,7 @@ mod webhook;
 pub(crate) use chain::{AdmissionChain, Requester};
 pub use node_restriction::node_may_set_label;
 pub(crate) use shortcuts::CreateInputs;
+pub use shortcuts::{Reads, reads_spec_field};
 pub(crate) use webhook::MutationCheckpoint;
 
 use crate::auth::{Access, UserInfo};
@@ -107,12 +108,15 @@ impl AdmissionContext<'_> {
     }
 }
 
-/// A plugin does not see every write in full. What it reads from the store to admit a new pod or Event must be part of
-/// `CreateInputs`, and it must not depend on their names or on an Event's texts (`write::template`). On a status update
-/// it may get an abridged spec (`write::status`). `write::tests::shortcuts` checks this, and fails until it knows the plugin.
+/// One rule of admission. It does not see every write in full: see [`Reads`].
 pub trait AdmissionPlugin: Send + Sync {
     /// The plugin's name, which is upstream's if Kubernetes has the same plugin.
     fn name(&self) -> &'static str;
+
+    /// What the plugin needs of the writes that take a shortcut. By default, only the request and its namespace.
+    fn reads(&self) -> Reads {
+        Reads::resources(&[])
+    }
 
     /// Mutating phase: changes the object, or rejects it early.
     ///

@@ -3,7 +3,7 @@
 //!
 //! Mirrors Kubernetes' `plugin/pkg/admission/nodetaint/admission.go`.
 
-use super::{AdmissionContext, AdmissionPlugin};
+use super::{AdmissionContext, AdmissionPlugin, Reads};
 use crate::webhook_client::PlanError;
 use raftsman_apimachinery::value::{At, push};
 use serde_json::{Value, json};
@@ -16,6 +16,10 @@ pub(super) struct TaintNodesByCondition;
 impl AdmissionPlugin for TaintNodesByCondition {
     fn name(&self) -> &'static str {
         "TaintNodesByCondition"
+    }
+
+    fn reads(&self) -> Reads {
+        Reads::Unrelated
     }
 
     fn mutate(&self, review: &mut AdmissionContext<'_>) -> Result<(), PlanError> {

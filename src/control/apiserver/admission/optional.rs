@@ -1,6 +1,6 @@
 //! Plugins that only an API server for tests enables, to behave as the kube-apiserver that a suite has configured.
 
-use super::{AdmissionContext, AdmissionPlugin};
+use super::{AdmissionContext, AdmissionPlugin, Reads};
 use crate::webhook_client::PlanError;
 use crate::write::Effects;
 
@@ -16,6 +16,10 @@ impl<P: AdmissionPlugin> Optional<P> {
 impl<P: AdmissionPlugin> AdmissionPlugin for Optional<P> {
     fn name(&self) -> &'static str {
         self.0.name()
+    }
+
+    fn reads(&self) -> Reads {
+        self.0.reads()
     }
 
     fn mutate(&self, review: &mut AdmissionContext<'_>) -> Result<(), PlanError> {

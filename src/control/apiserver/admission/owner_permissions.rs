@@ -3,7 +3,7 @@
 //!
 //! Mirrors Kubernetes' `plugin/pkg/admission/gc/gc_admission.go`.
 
-use super::{AdmissionContext, AdmissionPlugin, Operation};
+use super::{AdmissionContext, AdmissionPlugin, Operation, Reads};
 use crate::auth::{Attributes, Decision};
 use crate::webhook_client::PlanError;
 use crate::write::Effects;
@@ -30,6 +30,10 @@ enum Violation {
 impl AdmissionPlugin for OwnerPermissions {
     fn name(&self) -> &'static str {
         "OwnerReferencesPermissionEnforcement"
+    }
+
+    fn reads(&self) -> Reads {
+        Reads::Unrelated
     }
 
     fn validate(&self, review: &AdmissionContext<'_>, _: &mut Effects) -> Result<(), PlanError> {

@@ -2,7 +2,7 @@
 //!
 //! Mirrors Kubernetes' `plugin/pkg/admission/podresize/admission.go`.
 
-use super::{AdmissionContext, AdmissionPlugin};
+use super::{AdmissionContext, AdmissionPlugin, Reads};
 use crate::webhook_client::PlanError;
 use crate::write::Effects;
 use raftsman_api::pod::requests;
@@ -31,6 +31,10 @@ fn excess_requests(pod: &Value, old: &Value, node: &Value) -> Vec<String> {
 impl AdmissionPlugin for PodResize {
     fn name(&self) -> &'static str {
         "PodResizeValidator"
+    }
+
+    fn reads(&self) -> Reads {
+        Reads::Unrelated
     }
 
     fn validate(&self, review: &AdmissionContext<'_>, _effects: &mut Effects) -> Result<(), PlanError> {

@@ -2,7 +2,7 @@
 //!
 //! Mirrors Kubernetes' `plugin/pkg/admission/priority/admission.go`.
 
-use super::{AdmissionContext, AdmissionPlugin, Operation};
+use super::{AdmissionContext, AdmissionPlugin, Operation, Reads};
 use crate::derived::{ByName, Derived};
 use crate::webhook_client::PlanError;
 use raftsman_apimachinery::status::Status;
@@ -40,6 +40,10 @@ impl Class {
 impl AdmissionPlugin for Priority {
     fn name(&self) -> &'static str {
         "Priority"
+    }
+
+    fn reads(&self) -> Reads {
+        Reads::resources(&[RESOURCE])
     }
 
     fn mutate(&self, review: &mut AdmissionContext<'_>) -> Result<(), PlanError> {

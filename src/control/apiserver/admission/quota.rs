@@ -3,7 +3,7 @@
 //!
 //! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/admission/plugin/resourcequota/controller.go`.
 
-use super::{AdmissionContext, AdmissionPlugin, Operation};
+use super::{AdmissionContext, AdmissionPlugin, Operation, Reads};
 use crate::webhook_client::PlanError;
 use crate::write::{Effects, Target, status_update};
 use jiff::Timestamp;
@@ -24,7 +24,7 @@ pub(super) struct ResourceQuota;
 /// Marker keys that change whenever a namespace's quota specs do, one for each namespace that ever had a quota. The API
 /// does not serve them. Every write that a quota may count compares its namespace's marker, so a write planned without
 /// seeing a quota cannot commit.
-pub(super) const MARKER_RESOURCE: &str = "raftsman/quotas";
+const MARKER_RESOURCE: &str = "raftsman/quotas";
 /// The field manager of the status, as upstream names it.
 const MANAGER: &str = "kube-apiserver";
 
@@ -39,6 +39,10 @@ pub(super) fn touch_marker(namespace: &str) -> Op {
 impl AdmissionPlugin for ResourceQuota {
     fn name(&self) -> &'static str {
         "ResourceQuota"
+    }
+
+    fn reads(&self) -> Reads {
+        Reads::resources(&[MARKER_RESOURCE])
     }
 
     fn validate(&self, review: &AdmissionContext<'_>, effects: &mut Effects) -> Result<(), PlanError> {

@@ -2,7 +2,7 @@
 //!
 //! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/admission/reinvocation.go`.
 
-use super::{AdmissionContext, AdmissionPlugin};
+use super::{AdmissionContext, AdmissionPlugin, Reads};
 use crate::webhook_client::PlanError;
 use raftsman_state::Resource;
 
@@ -17,6 +17,10 @@ pub(super) struct Reinvoked<P>(pub P);
 impl<P: AdmissionPlugin> AdmissionPlugin for Reinvoked<P> {
     fn name(&self) -> &'static str {
         self.0.name()
+    }
+
+    fn reads(&self) -> Reads {
+        self.0.reads()
     }
 
     fn mutate(&self, review: &mut AdmissionContext<'_>) -> Result<(), PlanError> {

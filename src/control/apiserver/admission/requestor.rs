@@ -2,7 +2,7 @@
 //!
 //! Mirrors Kubernetes' `pkg/registry/certificates/certificates/strategy.go`.
 
-use super::{AdmissionContext, AdmissionPlugin, Operation};
+use super::{AdmissionContext, AdmissionPlugin, Operation, Reads};
 use crate::webhook_client::PlanError;
 use raftsman_apimachinery::value::{remove, set};
 use serde_json::json;
@@ -13,6 +13,10 @@ pub(super) struct Requestor;
 impl AdmissionPlugin for Requestor {
     fn name(&self) -> &'static str {
         "CertificateRequestor"
+    }
+
+    fn reads(&self) -> Reads {
+        Reads::Unrelated
     }
 
     fn mutate(&self, review: &mut AdmissionContext<'_>) -> Result<(), PlanError> {

@@ -2,7 +2,7 @@
 //!
 //! Mirrors Kubernetes' `plugin/pkg/admission/runtimeclass/admission.go`.
 
-use super::{AdmissionContext, AdmissionPlugin};
+use super::{AdmissionContext, AdmissionPlugin, Reads};
 use crate::webhook_client::PlanError;
 use crate::write::Effects;
 use raftsman_apimachinery::quantity::Quantity;
@@ -18,6 +18,10 @@ const RESOURCE: &str = "node.k8s.io/runtimeclasses";
 impl AdmissionPlugin for RuntimeClass {
     fn name(&self) -> &'static str {
         "RuntimeClass"
+    }
+
+    fn reads(&self) -> Reads {
+        Reads::resources(&[RESOURCE])
     }
 
     fn mutate(&self, review: &mut AdmissionContext<'_>) -> Result<(), PlanError> {

@@ -5,7 +5,7 @@
 
 use super::mountable_secrets::MountableSecrets;
 use super::node_restriction::references_secret;
-use super::{AdmissionContext, AdmissionPlugin, Operation};
+use super::{AdmissionContext, AdmissionPlugin, Operation, Reads};
 use crate::auth::{MIRROR_ANNOTATION, POD_TOKEN_EXPIRATION_SECS};
 use crate::webhook_client::PlanError;
 use crate::write::Effects;
@@ -17,6 +17,8 @@ use raftsman_resources::kind::Subresource;
 use raftsman_state::{Key, Resource};
 use serde_json::{Value, json};
 
+const RESOURCE: &str = "serviceaccounts";
+
 pub(super) struct ServiceAccount;
 
 /// Where clients look for the token, the CA certificate and their namespace.
@@ -25,6 +27,10 @@ const TOKEN_MOUNT_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 impl AdmissionPlugin for ServiceAccount {
     fn name(&self) -> &'static str {
         "ServiceAccount"
+    }
+
+    fn reads(&self) -> Reads {
+        Reads::resources(&[RESOURCE])
     }
 
     fn mutate(&self, review: &mut AdmissionContext<'_>) -> Result<(), PlanError> {
@@ -75,7 +81,7 @@ fn find_account(review: &AdmissionContext<'_>) -> Result<Value, PlanError> {
     let namespace = &review.target.namespace;
     let name = review.object.text("spec.serviceAccountName");
 
-    match review.context.view.get(&Key::new(&Resource::from("serviceaccounts"), namespace, name)) {
+    match review.context.view.get(&Key::new(&Resource::from(RESOURCE), namespace, name)) {
         Some(account) => Ok(serde_json::from_slice(&account.json()).unwrap_or_default()),
         // A controller creates a new namespace's default account within moments; the pod need not wait for it.
         None if name == "default" => Ok(Value::Null),

@@ -1,32 +1,78 @@
 //! The inputs of admission, for the two write paths that do not show it every object in full: creates from a template,
 //! and status updates with an abridged spec.
 
-use super::quota::MARKER_RESOURCE;
+use super::built_in;
+use crate::auth::Access;
+use crate::config::ApiConfig;
 use crate::derived::{ByName, Derived};
 use crate::write::Target;
 use raftsman_apimachinery::value::At;
 use raftsman_resources::kind::Subresource;
 use raftsman_state::{Key, Resource, Table, View};
 use serde_json::Value;
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-/// The resources that the built-in plugins read to admit a new pod or Event, besides its namespace.
-static CREATE_TABLES: LazyLock<[Resource; 5]> = LazyLock::new(|| {
-    [
-        "serviceaccounts",
-        "limitranges",
-        "scheduling.k8s.io/priorityclasses",
-        "node.k8s.io/runtimeclasses",
-        MARKER_RESOURCE,
-    ]
-    .map(Resource::from)
+/// What a plugin reads of the writes that may take a shortcut.
+///
+/// The pods and Events that masters create are copies of an admitted template (`write::template`), so a plugin must not
+/// decide by their names or by an Event's texts. Status updates of Pods, ReplicaSets and Deployments lack most of the spec
+/// (`write::status`).
+///
+/// `write::tests::shortcuts` compares both with the full path, and fails until one of its inputs makes the plugin act,
+/// unless the plugin is unrelated.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reads {
+    /// The plugin neither changes nor rejects such a write. It may read anything for other writes.
+    Unrelated,
+    Inputs {
+        /// The resources that it reads to admit a new pod or Event. A change to one of them expires all templates.
+        /// Namespaces, ResourceQuotas, webhooks and policies are always taken into account.
+        resources: &'static [&'static str],
+        /// The fields directly below `spec` that it reads on a status update.
+        spec_fields: &'static [&'static str],
+    },
+}
+
+impl Reads {
+    /// Reads these resources for a create, and nothing of the spec for a status update.
+    pub const fn resources(resources: &'static [&'static str]) -> Self {
+        Self::Inputs { resources, spec_fields: &[] }
+    }
+}
+
+/// The union of what the built-in plugins declare. It includes disabled plugins, which can only expire a template early.
+#[derive(Default)]
+struct Declared {
+    resources: BTreeSet<Resource>,
+    spec_fields: BTreeSet<&'static str>,
+}
+
+static DECLARED: LazyLock<Declared> = LazyLock::new(|| {
+    let mut declared = Declared::default();
+
+    for plugin in built_in(&Access::new(&ApiConfig::default())) {
+        if let Reads::Inputs { resources, spec_fields } = plugin.reads() {
+            declared.resources.extend(resources.iter().copied().map(Resource::from));
+            declared.spec_fields.extend(spec_fields);
+        }
+    }
+
+    declared
 });
+
+/// Whether a plugin reads this field of the spec on a status update.
+pub fn reads_spec_field(name: &str) -> bool {
+    DECLARED.spec_fields.contains(name)
+}
 
 /// The revisions of everything that decides how a new pod or Event is admitted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct CreateInputs {
     namespace: u64,
-    tables: [u64; 5],
+    /// The newest revision of the declared resources. A change to any of them raises it: a write gets a revision above all
+    /// earlier ones, and a table keeps its newest revision when it becomes empty.
+    resources: u64,
 }
 
 impl CreateInputs {
@@ -35,9 +81,11 @@ impl CreateInputs {
         if view.list(&Resource::from("resourcequotas"), Some(namespace)).next().is_some() {
             return None;
         }
+
         let namespace = view.get(&Key::new(&Resource::from("namespaces"), "", namespace))?.revision;
-        let tables = CREATE_TABLES.each_ref().map(|resource| view.table(resource).map_or(0, Table::newest_revision));
-        Some(Self { namespace, tables })
+        let tables = DECLARED.resources.iter().filter_map(|resource| view.table(resource));
+
+        Some(Self { namespace, resources: tables.map(Table::newest_revision).fold(0, u64::max) })
     }
 }
 
@@ -97,6 +145,25 @@ impl DynamicRules {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use raftsman_apimachinery::schema::facts;
+    use raftsman_resources::registry::Kinds;
+
+    #[test]
+    fn declared_inputs_exist() {
+        let is_served = |resource: &&Resource| Kinds::built_in().stored(resource.group(), resource.plural()).is_some();
+        let unserved: Vec<&str> =
+            DECLARED.resources.iter().filter(|resource| !is_served(resource)).map(Resource::as_str).collect();
+        assert_eq!(unserved, ["raftsman/quotas"]);
+
+        let specs = ["core.v1.PodSpec", "apps.v1.ReplicaSetSpec", "apps.v1.DeploymentSpec"]
+            .map(|name| facts::all()[facts::index_of(&format!("io.k8s.api.{name}")).unwrap()]);
+        for name in &DECLARED.spec_fields {
+            assert!(specs.iter().any(|spec| spec.fields().any(|field| field.name == *name)), "{name}");
+        }
+
+        assert!(reads_spec_field("nodeName"));
+        assert!(!reads_spec_field("containers"));
+    }
 
     #[test]
     fn rules_match_by_group_resource_and_subresource() {

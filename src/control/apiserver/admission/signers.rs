@@ -2,7 +2,7 @@
 //!
 //! Mirrors Kubernetes' `pkg/certauthorization/certauthorization.go`.
 
-use super::{AdmissionContext, AdmissionPlugin, Operation};
+use super::{AdmissionContext, AdmissionPlugin, Operation, Reads};
 use crate::auth::Attributes;
 use crate::webhook_client::PlanError;
 use crate::write::Effects;
@@ -38,6 +38,10 @@ fn required_verb(review: &AdmissionContext<'_>) -> Option<&'static str> {
 impl AdmissionPlugin for Signers {
     fn name(&self) -> &'static str {
         "CertificateSigners"
+    }
+
+    fn reads(&self) -> Reads {
+        Reads::Unrelated
     }
 
     fn validate(&self, review: &AdmissionContext<'_>, _: &mut Effects) -> Result<(), PlanError> {

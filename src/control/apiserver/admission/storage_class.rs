@@ -4,7 +4,7 @@
 //! Mirrors Kubernetes' `plugin/pkg/admission/storage/storageclass/setdefault/admission.go`.
 
 use super::default_class::DefaultClass;
-use super::{AdmissionContext, AdmissionPlugin};
+use super::{AdmissionContext, AdmissionPlugin, Reads};
 use crate::webhook_client::PlanError;
 use raftsman_api::volumes::{BETA_CLASS_ANNOTATION, DEFAULT_CLASS_ANNOTATIONS};
 use raftsman_apimachinery::meta;
@@ -21,6 +21,10 @@ impl Default for DefaultStorageClass {
 impl AdmissionPlugin for DefaultStorageClass {
     fn name(&self) -> &'static str {
         "DefaultStorageClass"
+    }
+
+    fn reads(&self) -> Reads {
+        Reads::Unrelated
     }
 
     fn mutate(&self, review: &mut AdmissionContext<'_>) -> Result<(), PlanError> {

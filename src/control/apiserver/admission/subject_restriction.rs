@@ -3,7 +3,7 @@
 //!
 //! Mirrors Kubernetes' `plugin/pkg/admission/certificates/subjectrestriction/admission.go`.
 
-use super::{AdmissionContext, AdmissionPlugin, Operation};
+use super::{AdmissionContext, AdmissionPlugin, Operation, Reads};
 use crate::auth::MASTERS;
 use crate::webhook_client::PlanError;
 use crate::write::Effects;
@@ -23,6 +23,10 @@ pub(super) struct SubjectRestriction;
 impl AdmissionPlugin for SubjectRestriction {
     fn name(&self) -> &'static str {
         "CertificateSubjectRestriction"
+    }
+
+    fn reads(&self) -> Reads {
+        Reads::Unrelated
     }
 
     fn validate(&self, review: &AdmissionContext<'_>, _: &mut Effects) -> Result<(), PlanError> {

@@ -2,7 +2,7 @@
 //!
 //! Mirrors Kubernetes' `plugin/pkg/admission/podtopologylabels/admission.go`.
 
-use super::{AdmissionContext, AdmissionPlugin, Operation};
+use super::{AdmissionContext, AdmissionPlugin, Operation, Reads};
 use crate::webhook_client::PlanError;
 use raftsman_apimachinery::value::{At, ensure};
 use raftsman_resources::kind::Subresource;
@@ -15,6 +15,10 @@ const LABELS: [&str; 2] = ["topology.kubernetes.io/region", "topology.kubernetes
 impl AdmissionPlugin for PodTopologyLabels {
     fn name(&self) -> &'static str {
         "PodTopologyLabels"
+    }
+
+    fn reads(&self) -> Reads {
+        Reads::Unrelated
     }
 
     fn mutate(&self, review: &mut AdmissionContext<'_>) -> Result<(), PlanError> {

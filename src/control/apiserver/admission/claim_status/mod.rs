@@ -6,7 +6,7 @@
 #[cfg(test)]
 mod tests;
 
-use super::{AdmissionContext, AdmissionPlugin, Operation};
+use super::{AdmissionContext, AdmissionPlugin, Operation, Reads};
 use crate::auth::{Attributes, Decision, UserInfo};
 use crate::webhook_client::PlanError;
 use crate::write::Effects;
@@ -29,6 +29,10 @@ pub(super) struct ClaimStatusPermissions;
 impl AdmissionPlugin for ClaimStatusPermissions {
     fn name(&self) -> &'static str {
         "ResourceClaimStatusPermissions"
+    }
+
+    fn reads(&self) -> Reads {
+        Reads::Unrelated
     }
 
     fn validate(&self, review: &AdmissionContext<'_>, _: &mut Effects) -> Result<(), PlanError> {

@@ -9,7 +9,7 @@ mod pods;
 pub use labels::node_may_set_label;
 pub(super) use pods::references_secret;
 
-use super::{AdmissionContext, AdmissionPlugin, Operation};
+use super::{AdmissionContext, AdmissionPlugin, Operation, Reads};
 use crate::auth::{LEASE_NAMESPACE, node_name};
 use crate::webhook_client::PlanError;
 use base64::Engine as _;
@@ -44,6 +44,10 @@ pub(super) struct NodeRestriction;
 impl AdmissionPlugin for NodeRestriction {
     fn name(&self) -> &'static str {
         "NodeRestriction"
+    }
+
+    fn reads(&self) -> Reads {
+        Reads::Inputs { resources: &[], spec_fields: &["nodeName"] }
     }
 
     // Runs in the mutating phase, so that a node is not held responsible for what webhooks add to its request.

@@ -2,7 +2,7 @@
 //!
 //! Mirrors Kubernetes' `pkg/registry/admissionregistration/validatingadmissionpolicybinding/authz.go`.
 
-use crate::admission::{AdmissionContext, AdmissionPlugin, Operation};
+use crate::admission::{AdmissionContext, AdmissionPlugin, Operation, Reads};
 use crate::auth::{Attributes, Decision};
 use crate::webhook_client::PlanError;
 use crate::write::Effects;
@@ -19,6 +19,10 @@ pub(in crate::admission) struct ParamAccess;
 impl AdmissionPlugin for ParamAccess {
     fn name(&self) -> &'static str {
         "PolicyParamAccess"
+    }
+
+    fn reads(&self) -> Reads {
+        Reads::Unrelated
     }
 
     fn validate(&self, review: &AdmissionContext<'_>, _: &mut Effects) -> Result<(), PlanError> {

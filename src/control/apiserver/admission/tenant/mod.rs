@@ -1,13 +1,11 @@
 //! The `Tenant` plugin: sets up a namespace that becomes a tenant, and rejects objects that would reach beyond one.
-//!
-//! To admit a pod it reads only what `CreateInputs` covers. It ignores status updates of workloads.
 
 mod expansion;
 mod namespace;
 mod objects;
 mod priority;
 
-use super::{AdmissionContext, AdmissionPlugin, Operation};
+use super::{AdmissionContext, AdmissionPlugin, Operation, Reads};
 use crate::auth::{Attributes, Decision};
 use crate::shares::is_tenant;
 use crate::webhook_client::PlanError;
@@ -23,6 +21,10 @@ pub(super) struct Tenant;
 impl AdmissionPlugin for Tenant {
     fn name(&self) -> &'static str {
         "Tenant"
+    }
+
+    fn reads(&self) -> Reads {
+        Reads::resources(&[priority::CLASSES])
     }
 
     fn mutate(&self, review: &mut AdmissionContext<'_>) -> Result<(), PlanError> {

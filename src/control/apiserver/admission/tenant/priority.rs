@@ -8,6 +8,8 @@ use raftsman_resources::pod_security::extract_pod;
 use raftsman_resources::quota::{default_priority, names_priority_class};
 use serde_json::Value;
 
+pub(super) const CLASSES: &str = "scheduling.k8s.io/priorityclasses";
+
 #[derive(Debug, thiserror::Error)]
 #[error(
     "priorityClassName: {0:?} outranks other namespaces' pods; ask an administrator for a ResourceQuota whose scopeSelector names it"
@@ -20,7 +22,7 @@ pub(super) fn check(review: &AdmissionContext<'_>) -> Result<(), ClassNotGranted
         return Ok(());
     }
 
-    let classes = read_all(review.context.view, "scheduling.k8s.io/priorityclasses", None);
+    let classes = read_all(review.context.view, CLASSES, None);
     let priority = classes.iter().find(|class| meta::name(class) == name).and_then(|class| class.int("value"));
     if priority.is_none_or(|priority| priority <= default_priority(&classes)) {
         return Ok(());
