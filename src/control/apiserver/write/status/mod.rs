@@ -10,6 +10,7 @@ use super::plan::Plan;
 use super::request::WriteRequest;
 use super::splice::{range_of, splice};
 use super::update::plan_update;
+use crate::admission::reads_spec_field;
 use raftsman_apimachinery::bounds::MAX_OBJECT_BYTES;
 use raftsman_apimachinery::value::At;
 use raftsman_resources::kind::Subresource;
@@ -51,9 +52,10 @@ struct Omitted<'a> {
     field_sets: Vec<(String, &'a str)>,
 }
 
-/// Whether a field of the spec is read by admission or for the object's [`raftsman_state::Meta`].
+/// Whether a field of the spec is read by admission, by validation or for the object's [`raftsman_state::Meta`].
 fn is_needed(target: &Target, name: &str, value: &RawValue) -> bool {
     match name {
+        _ if reads_spec_field(name) => true,
         "resourceClaims" => true,
         "volumes" => ["\"ephemeral\"", "\"persistentVolumeClaim\""].iter().any(|source| value.get().contains(source)),
         _ => target.kind.selectable_fields().iter().any(|path| path.strip_prefix("spec.") == Some(name)),

@@ -10,6 +10,9 @@ mod observer;
 mod server;
 mod statuses;
 
+use crate::admission::{Reads, built_in};
+use crate::auth::Access;
+use crate::config::ApiConfig;
 use crate::write::fixture::{pick, random_pod};
 use raftsman_apimachinery::patch;
 use rand::rngs::StdRng;
@@ -21,29 +24,6 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 const INPUTS_FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/write/tests/shortcuts/inputs.yaml");
-
-/// The plugins that act on no create that may use a template, and on no status update that may be abridged. Any other
-/// plugin needs an entry in `inputs.yaml` that makes it act.
-const UNRELATED_PLUGINS: [&str; 18] = [
-    "CertificateRequestor",
-    "CertificateSigners",
-    "CertificateSubjectRestriction",
-    "CustomResourceDefinitionLifecycle",
-    "DefaultIngressClass",
-    "DefaultStorageClass",
-    "DeviceAdminAccess",
-    "FederationDerivedService",
-    "FederationMembership",
-    "OwnerReferencesPermissionEnforcement",
-    "PersistentVolumeClaimResize",
-    "PodResizeValidator",
-    "PodTopologyLabels",
-    "PolicyParamAccess",
-    "RBACEscalation",
-    "ResourceClaimStatusPermissions",
-    "TaintNodesByCondition",
-    "VolumeAttributesClassProtection",
-];
 
 /// An entry of `inputs.yaml`, which describes the fields.
 #[derive(Clone, Deserialize)]
@@ -117,11 +97,13 @@ async fn shortcuts_agree_with_the_full_path_while_the_inputs_of_admission_change
         }
     }
 
-    let unrelated = BTreeSet::from(UNRELATED_PLUGINS);
+    let plugins = built_in(&Access::new(&ApiConfig::default()));
+    let unrelated: BTreeSet<_> =
+        plugins.iter().filter(|plugin| plugin.reads() == Reads::Unrelated).map(|plugin| plugin.name()).collect();
     let misplaced: Vec<_> = idle_plugins.symmetric_difference(&unrelated).collect();
     assert!(
         misplaced.is_empty(),
-        "{misplaced:?} must either act on an entry in {INPUTS_FILE}, or be in UNRELATED_PLUGINS"
+        "{misplaced:?} must either act on an entry in {INPUTS_FILE}, or declare Reads::Unrelated"
     );
     assert!(shortcuts > 5 * inputs.len(), "only {shortcuts} writes took a shortcut");
 }
