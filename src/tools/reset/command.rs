@@ -157,7 +157,7 @@ impl Plan {
             "this command runs in a pod that it would kill; run it on the host itself"
         );
         let are_images_shared = ServeProcess::all().iter().any(|process| process.shares_images(host));
-        let files = files::plan(host, FileOptions { delete_volumes: options.delete_volumes, are_images_shared });
+        let files = files::plan(host, FileOptions { delete_volumes: options.delete_volumes, are_images_shared })?;
         Ok(Self { cgroups, files })
     }
 

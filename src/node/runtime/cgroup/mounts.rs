@@ -43,7 +43,8 @@ pub(crate) struct Hierarchies {
 impl Hierarchies {
     /// Reads this process's mounts.
     pub(crate) fn detect() -> io::Result<Self> {
-        Ok(Self::from_mountinfo(&fs::read_to_string("/proc/self/mountinfo")?))
+        // The paths of other mounts need not be UTF-8.
+        Ok(Self::from_mountinfo(&String::from_utf8_lossy(&fs::read("/proc/self/mountinfo")?)))
     }
 
     /// Parses mountinfo and reads the v2 controllers from `cgroup.controllers`.

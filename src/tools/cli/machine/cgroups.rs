@@ -23,7 +23,9 @@ pub struct Cgroups {
 impl Cgroups {
     /// `path` is relative to the root of each hierarchy, without a leading slash.
     pub fn at(path: &str) -> anyhow::Result<Self> {
-        let table = std::fs::read_to_string("/proc/self/mounts").context("/proc/self/mounts")?;
+        let table = std::fs::read("/proc/self/mounts").context("/proc/self/mounts")?;
+        // The paths of other mounts need not be UTF-8.
+        let table = String::from_utf8_lossy(&table);
 
         let mut roots: Vec<(bool, PathBuf)> = Vec::new();
         for line in table.lines() {

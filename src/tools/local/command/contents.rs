@@ -261,7 +261,7 @@ impl Contents {
 
     /// Removes nothing while a file system is mounted within: leftovers are better than lost data.
     pub fn remove(&self) -> anyhow::Result<()> {
-        let mounts = mount_points();
+        let mounts = mount_points()?;
         for tree in self.trees.iter().filter(|tree| !tree.is_symlink()).map(|tree| real_path(tree)) {
             if let Some(mount) = mounts.iter().find(|mount| mount.starts_with(&tree)) {
                 bail!("the files are kept, because {} is a mount point; unmount it", mount.display());

@@ -12,9 +12,10 @@ use std::path::{Path, PathBuf};
 /// Bind-mounts the container's cgroup over each hierarchy that shows more than that.
 pub(super) fn confine_to_container() -> anyhow::Result<()> {
     const NONE: Option<&str> = None;
-    let read = |path: &str| fs::read_to_string(path).with_context(|| format!("read {path}"));
 
-    for (mount_point, own_cgroup) in own_cgroups(&read("/proc/self/mountinfo")?, &read("/proc/self/cgroup")?) {
+    for (mount_point, own_cgroup) in
+        own_cgroups(&read_lossy("/proc/self/mountinfo")?, &read_lossy("/proc/self/cgroup")?)
+    {
         ensure!(
             is_exclusive(&own_cgroup),
             "the container has no cgroup of its own in {}; run it with --cgroupns=private, and do not mount /sys/fs/cgroup or disable cgroups",
@@ -30,6 +31,13 @@ pub(super) fn confine_to_container() -> anyhow::Result<()> {
             .with_context(|| format!("mount {} at {}", own_cgroup.display(), mount_point.display()))?;
     }
     Ok(())
+}
+
+/// The paths of other mounts need not be UTF-8.
+fn read_lossy(path: &str) -> anyhow::Result<String> {
+    let content = fs::read(path).with_context(|| format!("read {path}"))?;
+
+    Ok(String::from_utf8_lossy(&content).into_owned())
 }
 
 /// Whether the cgroup holds this process, and none of another PID namespace, which cgroup v2 lists as 0.

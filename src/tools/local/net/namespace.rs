@@ -6,7 +6,8 @@
 use anyhow::{Context, bail};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
-use raftsman_cli::machine::{NAMESPACE_DIR, mount_points, real_path};
+use raftsman_cli::machine::NAMESPACE_DIR;
+use raftsman_sys::is_mount_point;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
@@ -113,8 +114,4 @@ impl Namespaces {
         }
         mount(NONE, &self.dir, NONE, MsFlags::MS_SHARED | MsFlags::MS_REC, NONE).with_context(context)
     }
-}
-
-fn is_mount_point(path: &Path) -> bool {
-    mount_points().iter().any(|mounted| *mounted == real_path(path))
 }

@@ -296,7 +296,9 @@ async fn hosts_live_and_die() {
     assert!(["cluster.yaml", "pki", "m1/config.yaml", "m1/kubelet"].iter().all(|file| !dir().join(file).exists()));
 
     down();
-    assert!(!mount_points().iter().any(|path| path.starts_with(dir()) || path.ends_with(format!("{NAME}-m1"))));
+    assert!(
+        !mount_points().unwrap().iter().any(|path| path.starts_with(dir()) || path.ends_with(format!("{NAME}-m1")))
+    );
     assert!(links.names(&format!("{NAME}-")).await.unwrap().is_empty());
     assert!(!Egress::default().is_open(NAME));
     assert_eq!(std::fs::read_to_string(FORWARD).unwrap(), forwarded);

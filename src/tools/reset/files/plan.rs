@@ -89,8 +89,8 @@ pub struct FileOptions {
     pub are_images_shared: bool,
 }
 
-pub fn plan(host: &Host, options: FileOptions) -> FilePlan {
-    let mounts = node_mounts(host);
+pub fn plan(host: &Host, options: FileOptions) -> anyhow::Result<FilePlan> {
+    let mounts = node_mounts(host)?;
     let foreign_mounts = mounts.remaining();
     let protected = protected_paths(host, &foreign_mounts);
     let mut planner = Planner { host, foreign_mounts, protected, plan: FilePlan { mounts, ..FilePlan::default() } };
@@ -110,7 +110,7 @@ pub fn plan(host: &Host, options: FileOptions) -> FilePlan {
     planner.delete([host.data_dir.join(STAMP_FILE)]);
     planner.configuration();
     planner.report_the_rest();
-    planner.plan
+    Ok(planner.plan)
 }
 
 fn has_real_kubelet(host: &Host) -> bool {
@@ -127,8 +127,8 @@ fn kubelet_entries(host: &Host) -> Vec<PathBuf> {
     }
 }
 
-fn node_mounts(host: &Host) -> Mounts {
-    let mut mounts = Mounts::default();
+fn node_mounts(host: &Host) -> anyhow::Result<Mounts> {
+    let mut mounts = Mounts::read()?;
     if host.is_node() {
         let dirs = host
             .pod_dirs()
@@ -140,7 +140,7 @@ fn node_mounts(host: &Host) -> Mounts {
             mounts.add_self_bind(&host.kubelet_dir);
         }
     }
-    mounts
+    Ok(mounts)
 }
 
 /// Paths that are kept wherever they are.

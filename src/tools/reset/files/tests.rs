@@ -34,7 +34,7 @@ const OWN: [&str; 19] = [
 const VOLUME: &str = "raftsman/node/local-path/pvc-1/data";
 
 fn reset(host: &Host, options: FileOptions) -> FilePlan {
-    let plan = plan(host, options);
+    let plan = plan(host, options).unwrap();
     let errors: Vec<_> = plan.mounts.unmount().into_iter().chain(plan.delete_data()).collect();
     assert!(errors.is_empty(), "{errors:?}");
     plan.finish().unwrap();
@@ -301,7 +301,7 @@ fn a_failed_deletion_is_reported_and_resumed() {
     machine.create(&OWN);
     machine.create(&["disk/data"]);
     let host = machine.host(json!({})).unwrap();
-    let first = plan(&host, FileOptions::default());
+    let first = plan(&host, FileOptions::default()).unwrap();
     bind(&machine, "disk", "raftsman/images/layers/late", MsFlags::empty());
     bind(&machine, "disk", "raftsman/store/log/late", MsFlags::empty());
     let errors = first.delete_data();
