@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::Pod;
 use parking_lot::Mutex;
 use raftsman_apimachinery::yaml::decode_text;
 use raftsman_runtime::DirectoryWatch;
-use raftsman_util::atomic_file::{self, DEFAULT_MODE, Durability};
+use raftsman_util::atomic_file::{self, Durability, PRIVATE_MODE};
 use raftsman_util::panic_guard::{Backoff, try_catch_async, try_catch_blocking};
 use std::collections::BTreeMap;
 use std::io;
@@ -57,6 +57,8 @@ pub struct Sources {
     pub url: Option<String>,
     /// Holds the URL's last valid response, for an agent that starts while the URL is unreachable.
     pub cache: PathBuf,
+    /// Holds the directory's pods, for an agent that starts while the directory or a manifest is unreadable or invalid.
+    pub directory_cache: PathBuf,
     pub node: String,
     pub existing: ExistingPods,
 }
@@ -64,7 +66,10 @@ pub struct Sources {
 impl Sources {
     /// Loads the directory and the cached URL response, without using the network.
     pub fn load(&self) -> StaticPods {
-        let files = self.directory.as_ref().and_then(|directory| self.read_directory(directory, &Manifests::new()));
+        let files = self.directory.as_ref().map(|directory| {
+            let before = self.cached_manifests(directory);
+            self.scan(directory, &before).unwrap_or(before)
+        });
         let url = self.url.as_ref().and_then(|url| {
             let text = std::fs::read_to_string(&self.cache).ok()?;
             self.parse(&text, &Origin::Url(url.clone())).ok()
@@ -92,7 +97,7 @@ impl Sources {
 
                 // Start watching before reading, so that no change is missed.
                 let watch = DirectoryWatch::new(directory);
-                let scanned = try_catch_blocking(move || sources.read_directory(&location, &before)).await;
+                let scanned = try_catch_blocking(move || sources.scan(&location, &before)).await;
                 match scanned {
                     Ok(Some(manifests)) => update(&|current| current.files.clone_from(&manifests)),
                     Ok(None) => {}
@@ -144,6 +149,32 @@ impl Sources {
         Ok(pods)
     }
 
+    /// The pods that the previous agent had from this directory. Only those that exist count, so the cache starts none.
+    fn cached_manifests(&self, directory: &Path) -> Manifests {
+        let mut manifests = read_directory_cache(&self.directory_cache).unwrap_or_else(|error| {
+            let path = self.directory_cache.display();
+            tracing::warn!(%path, %error, "failed to read the cached static pods; an invalid manifest will stop its pod");
+            Manifests::new()
+        });
+
+        manifests.retain(|path, _| path.starts_with(directory));
+        for pods in manifests.values_mut() {
+            pods.retain(|pod| pod.metadata.uid.as_ref().is_some_and(|uid| self.existing.contains(uid)));
+        }
+
+        manifests
+    }
+
+    /// Like [`Self::read_directory`], and caches the result.
+    fn scan(&self, directory: &Path, before: &Manifests) -> Option<Manifests> {
+        let manifests = self.read_directory(directory, before)?;
+
+        if let Err(error) = write_directory_cache(&self.directory_cache, &manifests) {
+            tracing::warn!(path = %self.directory_cache.display(), %error, "failed to cache static pod manifests");
+        }
+        Some(manifests)
+    }
+
     /// Reads the pods of a directory, or returns `None` if it is unreadable. An invalid manifest keeps its pod from
     /// `before`, so that a typo stops nothing. A pod with a duplicate name is skipped. Both cases are logged.
     pub(super) fn read_directory(&self, directory: &Path, before: &Manifests) -> Option<Manifests> {
@@ -191,12 +222,28 @@ impl Sources {
     }
 }
 
+fn read_directory_cache(cache: &Path) -> io::Result<Manifests> {
+    match std::fs::read(cache) {
+        Ok(json) => Ok(serde_json::from_slice(&json)?),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Manifests::new()),
+        Err(error) => Err(error),
+    }
+}
+
+fn write_directory_cache(cache: &Path, manifests: &Manifests) -> io::Result<()> {
+    // JSON has no form for a file name that is not UTF-8.
+    let by_name: BTreeMap<String, &Vec<Pod>> =
+        manifests.iter().map(|(path, pods)| (path.display().to_string(), pods)).collect();
+
+    write_cache(cache, &serde_json::to_string(&by_name)?)
+}
+
 /// Replaces the cache atomically: a partial file would stop the pods at the next start.
 fn write_cache(cache: &Path, text: &str) -> io::Result<()> {
     if std::fs::read(cache).is_ok_and(|cached| cached == text.as_bytes()) {
         return Ok(());
     }
-    atomic_file::write_via(cache, &cache.with_extension("new"), text.as_bytes(), DEFAULT_MODE, Durability::ContentOnly)
+    atomic_file::write_via(cache, &cache.with_extension("new"), text.as_bytes(), PRIVATE_MODE, Durability::ContentOnly)
 }
 
 /// Lists the directory's files, skipping hidden ones such as editor leftovers.

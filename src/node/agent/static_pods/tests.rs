@@ -17,7 +17,14 @@ fn parse_manifest(text: &str, origin: &Origin, node: &str) -> Result<Vec<Pod>, S
 }
 
 fn sources(dir: &std::path::Path) -> Sources {
-    Sources { directory: None, url: None, cache: dir.join(".kept"), node: "n1".into(), existing: ExistingPods::new() }
+    Sources {
+        directory: None,
+        url: None,
+        cache: dir.join(".kept"),
+        directory_cache: dir.join(".files"),
+        node: "n1".into(),
+        existing: ExistingPods::new(),
+    }
 }
 
 #[test]
@@ -133,4 +140,32 @@ fn an_invalid_manifest_keeps_the_pod_that_exists_and_starts_no_other() {
         sources.existing = ExistingPods::from([existing.to_owned()]);
         assert_eq!(sources.load().pods().len(), expected, "{existing}");
     }
+}
+
+#[test]
+fn a_restarted_agent_keeps_an_existing_pod_until_its_manifest_is_removed() {
+    let dir = tempfile::tempdir().unwrap();
+    let directory = dir.path().join("manifests");
+    let path = directory.join("web.yaml");
+    let mut sources = Sources { directory: Some(directory.clone()), ..sources(dir.path()) };
+
+    std::fs::create_dir(&directory).unwrap();
+    std::fs::write(&path, WEB).unwrap();
+    let running = sources.load().pods();
+    sources.existing = ExistingPods::from([running[0].metadata.uid.clone().unwrap()]);
+
+    std::fs::write(&path, "kind: [").unwrap();
+    assert_eq!(sources.load().pods(), running, "the manifest is invalid");
+
+    // A file in its place makes the directory unreadable, also for root.
+    std::fs::remove_dir_all(&directory).unwrap();
+    std::fs::write(&directory, "").unwrap();
+    assert_eq!(sources.load().pods(), running, "the directory is unreadable");
+
+    let without_pods = Sources { existing: ExistingPods::new(), ..sources.clone() };
+    assert!(without_pods.load().pods().is_empty(), "the cache starts no pod");
+
+    std::fs::remove_file(&directory).unwrap();
+    std::fs::create_dir(&directory).unwrap();
+    assert!(sources.load().pods().is_empty(), "the manifest is removed");
 }

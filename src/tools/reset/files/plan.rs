@@ -27,7 +27,7 @@ const STORE_ENTRIES: [&str; 12] = [
     "lineage",
 ];
 /// In `DATA_DIR/node`, besides the pods and local volumes.
-const NODE_ENTRIES: [&str; 19] = [
+const NODE_ENTRIES: [&str; 21] = [
     LINEAGE_FILE,
     MOUNTS_DIR,
     PROCESS_DIR,
@@ -43,6 +43,8 @@ const NODE_ENTRIES: [&str; 19] = [
     "network-key",
     "network-key.new",
     "recycled",
+    "static-pods-of-directory",
+    "static-pods-of-directory.new",
     "static-pods-of-url",
     "static-pods-of-url.new",
     "terminations",

@@ -145,6 +145,7 @@ pub(super) async fn static_pod_sources(config: &HostConfig, pods: &dyn Pods) -> 
         directory: config.static_pod_path.clone(),
         url: config.static_pod_url.clone(),
         cache: state_dir(config).join("static-pods-of-url"),
+        directory_cache: state_dir(config).join("static-pods-of-directory"),
         node: config.name.clone(),
         existing: existing.into_iter().map(|pod| pod.spec.uid).collect(),
     })
