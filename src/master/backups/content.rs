@@ -6,7 +6,7 @@ use crate::key_file::KeyFile;
 use raftsman_apiserver::BackupSource;
 use raftsman_backup::{Item, Passphrase, Reader};
 use std::fs::File;
-use std::io::BufReader;
+use std::io::{BufReader, ErrorKind};
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, Clone)]
@@ -28,6 +28,16 @@ pub(crate) struct Content {
 pub(crate) struct KeyMaterial {
     pub(crate) passphrase: Option<Passphrase>,
     pub(crate) keys: Vec<raftsman_backup::KeyFile>,
+    /// Why `keys` is empty although the backup should have them.
+    pub(crate) missing_key: Option<MissingKey>,
+}
+
+/// One of the cluster's keys that this master cannot read.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct MissingKey {
+    /// The file and the error.
+    pub(crate) reason: String,
+    pub(crate) kind: ErrorKind,
 }
 
 impl KeyMaterial {
@@ -43,7 +53,7 @@ impl KeyMaterial {
 impl Content {
     pub(crate) async fn key_material(&self) -> Result<KeyMaterial, KeyError> {
         let this = self.clone();
-        blocking(move || Ok(KeyMaterial { passphrase: this.passphrase()?, keys: this.keys()? })).await
+        blocking(move || this.read_key_material()).await
     }
 
     /// Opens an existing backup with the first passphrase that fits. Blocks.
@@ -67,15 +77,31 @@ impl Content {
         }
     }
 
-    /// The cluster's keys to include. Blocks.
-    fn keys(&self) -> Result<Vec<raftsman_backup::KeyFile>, KeyError> {
+    /// Whether an existing backup is known to have been written without the cluster's keys. Blocks.
+    pub(crate) fn lacks_keys(&self, path: &Path) -> bool {
+        self.open(path).is_some_and(|mut reader| matches!(reader.next_item(), Ok(None | Some(Item::Object(_)))))
+    }
+
+    /// Blocks.
+    fn read_key_material(&self) -> Result<KeyMaterial, KeyError> {
+        let mut material = KeyMaterial { passphrase: self.passphrase()?, keys: Vec::new(), missing_key: None };
+
         match &self.encryption {
-            // Every copy of the file would expose them.
-            Encryption::None => Ok(Vec::new()),
-            Encryption::PassphraseFile(_) => self.source.keys().map_err(|error| KeyError::ClusterKeys(error.into())),
-            // A master that has just joined does not have them yet.
-            Encryption::MasterKey(_) => Ok(self.source.keys().unwrap_or_default()),
+            // Every copy of the file would expose the keys.
+            Encryption::None => {}
+            Encryption::PassphraseFile(_) => {
+                material.keys = self.source.keys().map_err(|error| KeyError::ClusterKeys(error.into()))?;
+            }
+            // A master that has just joined does not have them yet, and a backup of the objects is better than none.
+            Encryption::MasterKey(_) => match self.source.keys() {
+                Ok(keys) => material.keys = keys,
+                Err(error) => {
+                    material.missing_key = Some(MissingKey { reason: error.to_string(), kind: error.source.kind() });
+                }
+            },
         }
+
+        Ok(material)
     }
 }
 

@@ -44,6 +44,10 @@ pub(crate) enum LocalError {
     Lease(Box<VolumeError>),
     #[error(transparent)]
     Keys(#[from] KeyError),
+    #[error(
+        "new backups lack the cluster's keys, and those that have them are kept: {reason}; repair the file, or copy it from another master"
+    )]
+    WithoutKeys { reason: String },
     /// The directory cannot be listed, or its disk has too little space.
     #[error(transparent)]
     Directory(FileError),

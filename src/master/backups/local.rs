@@ -1,6 +1,6 @@
 //! Writes scheduled backups to this master's directory.
 
-use crate::content::{Content, KeyMaterial};
+use crate::content::{Content, KeyMaterial, MissingKey};
 use crate::directory::{Directory, GuardedWriter};
 use crate::error::{FileError, LocalError};
 use crate::lease::Holder;
@@ -38,6 +38,10 @@ pub(crate) struct LocalBackups {
     is_own: BTreeMap<String, bool>,
     /// That of the newest backup, once it is known.
     key_material: Option<KeyMaterial>,
+    /// This process has read the cluster's keys, so their absence is a loss.
+    had_keys: bool,
+    /// The backups that retention would delete, but that may hold the last copies of the keys.
+    spared: Vec<String>,
     volume_run: KnownRun,
     /// Monotonic time of this process's last backup.
     last_write: Option<Duration>,
@@ -66,6 +70,8 @@ impl LocalBackups {
             policy,
             is_own: BTreeMap::new(),
             key_material: None,
+            had_keys: false,
+            spared: Vec::new(),
             volume_run: KnownRun::default(),
             last_write: None,
             yielding_since: None,
@@ -133,10 +139,37 @@ impl LocalBackups {
             scan = self.scan(&identity).await?;
         }
 
+        let missing_key = material.missing_key.clone();
         self.key_material = Some(material);
         self.volume_run = volume_run;
-        self.delete(scan.plan.delete).await?;
+
+        match missing_key {
+            Some(missing_key) => self.delete_only_without_keys(scan.plan.delete, missing_key).await?,
+            None => {
+                self.had_keys = true;
+                self.spared.clear();
+                self.delete(scan.plan.delete).await?;
+            }
+        }
         removed.map(|()| scan.plan.wait)
+    }
+
+    /// Applies retention while the cluster's keys cannot be read: a backup without them displaces none that has them.
+    /// Reports the missing key, unless this master may just have joined.
+    async fn delete_only_without_keys(&mut self, expired: Vec<String>, key: MissingKey) -> Result<(), LocalError> {
+        let this = self.clone();
+        let (spared, without_keys) = blocking(move || {
+            let may_have_keys =
+                |name: &String| this.spared.contains(name) || !this.content.lacks_keys(&this.directory.path.join(name));
+            Ok::<(Vec<String>, Vec<String>), LocalError>(expired.into_iter().partition(may_have_keys))
+        })
+        .await?;
+
+        self.spared = spared;
+        self.delete(without_keys).await?;
+
+        let is_expected = key.kind == io::ErrorKind::NotFound && !self.had_keys && self.spared.is_empty();
+        if is_expected { Ok(()) } else { Err(LocalError::WithoutKeys { reason: key.reason }) }
     }
 
     /// Whether the newest backup was written with other key material. A configured directory may hold the backups of
@@ -262,7 +295,7 @@ impl LocalBackups {
         let floor = self.directory.free_space_floor(view.object_bytes() + view.history_bytes());
         floor.check(expected_bytes).map_err(|error| self.directory_error(error))?;
 
-        let KeyMaterial { passphrase, keys } = material;
+        let KeyMaterial { passphrase, keys, .. } = material;
         let manifest = self.content.source.manifest(&*self.context.store);
         let path = self.directory.path.join(name);
         let written = write_file(&path, passphrase.as_ref(), |out| {

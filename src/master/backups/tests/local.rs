@@ -196,6 +196,31 @@ async fn changed_keys_make_a_backup_due() {
 }
 
 #[tokio::test]
+async fn backups_without_the_keys_are_reported_and_displace_none_that_has_them() {
+    let f = Fixture::new().await;
+    let start = || f.backups(json!({ "every": "1h", "keep": 1 })).local.unwrap();
+    let mut local = start();
+    local.run_once().await.unwrap();
+
+    std::fs::remove_file(f.path("pki/ca.key")).unwrap();
+    f.advance(HOUR * 2);
+    let message = local.run_once().await.unwrap_err().to_string();
+    assert!(message.contains("pki/ca.key"), "{message}");
+    assert_eq!(f.files(), ["0000", "0200"].map(name));
+
+    // A restart changes nothing, and the objects are still backed up.
+    let mut local = start();
+    f.advance(HOUR * 2);
+    assert!(local.run_once().await.is_err());
+    assert_eq!(f.files(), ["0000", "0400"].map(name));
+
+    f.write("pki/ca.key", "repaired");
+    f.advance(HOUR * 2);
+    local.run_once().await.unwrap();
+    assert_eq!(f.files(), [name("0600")]);
+}
+
+#[tokio::test]
 async fn earlier_disk_key_opens_a_backup_without_the_backup_key() {
     let f = Fixture::new().await;
     let [new, old] = ["A", "B"].map(|letter| format!("{}=\n", letter.repeat(43)));
