@@ -18,7 +18,9 @@ mod record;
 mod report;
 
 pub use demand::Demand;
-pub use record::{Attachment, Health, HealthState, Operation, Placement, Record, RecoveryRequest, Scrub, Task};
+pub use record::{
+    Attachment, Health, HealthState, MalformedRecord, Operation, Placement, Record, RecoveryRequest, Scrub, Task,
+};
 pub use report::{CopyId, CopyReport, CopyState, Group, Holder, Member, NodeStorage, Orphan, Outcome, Reports};
 
 use crate::fencing::FencingPolicy;

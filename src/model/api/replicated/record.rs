@@ -5,6 +5,13 @@ use k8s_openapi::api::core::v1::PersistentVolume;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "annotation {name} is malformed ({0}), so the volume is neither served nor deleted; correct the annotation, or remove it to have the copies adopted",
+    name = RECORD_ANNOTATION
+)]
+pub struct MalformedRecord(serde_json::Error);
+
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Record {
@@ -36,9 +43,21 @@ pub struct Record {
 }
 
 impl Record {
-    /// A missing or malformed record orders nothing.
+    /// A missing or malformed record orders nothing. Whoever replaces the record or removes the volume needs
+    /// [`Self::parse`].
     pub fn of(volume: &PersistentVolume) -> Self {
-        parse_annotation(&volume.metadata, RECORD_ANNOTATION).unwrap_or_default()
+        Self::parse(volume).unwrap_or_default()
+    }
+
+    /// A missing record is an empty one.
+    ///
+    /// # Errors
+    /// The record is malformed: it was edited, or written by a later release.
+    pub fn parse(volume: &PersistentVolume) -> Result<Self, MalformedRecord> {
+        match volume.metadata.annotations.as_ref().and_then(|annotations| annotations.get(RECORD_ANNOTATION)) {
+            Some(json) => serde_json::from_str(json).map_err(MalformedRecord),
+            None => Ok(Self::default()),
+        }
     }
 
     /// Whether copies of this lineage are deleted with the volume.

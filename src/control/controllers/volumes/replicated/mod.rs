@@ -137,6 +137,17 @@ fn built_in_class() -> Value {
 
 impl ReplicatedVolumeController {
     fn plan_volume(&self, plan: &mut Plan, view: &View, object: &Object, volume: &PersistentVolume, now: &Now) {
+        // A new record in place of a malformed one would lose the lineage and the placement.
+        let previous = match Record::parse(volume) {
+            Ok(previous) => previous,
+            Err(error) => {
+                let message = error.to_string();
+                plan.push(objects::warning_event(object, TypeMeta::PERSISTENT_VOLUME, "MalformedRecord", message));
+                plan.requeue(RECHECK_INTERVAL);
+                return;
+            }
+        };
+
         // Its nodes are deleting the copies, which is nothing to heal.
         if DeleteOrder::from_volume(volume).is_some() {
             return;
@@ -145,7 +156,6 @@ impl ReplicatedVolumeController {
         let claim: Option<Claim> = claim_of(volume).and_then(|key| objects::get(view, &key));
         let claim = claim.filter(|(claim, _)| is_bound_to(volume, &claim.meta.uid));
 
-        let previous = Record::of(volume);
         let facts = Facts::gather(self, view, volume, &previous, claim.as_ref(), now);
         let mut record = planner::plan(&previous, &facts);
 

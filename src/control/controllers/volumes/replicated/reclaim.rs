@@ -9,7 +9,8 @@ use raftsman_reconciler::objects::NODES;
 use raftsman_state::{Key, View};
 
 pub(in crate::volumes) fn reclaim(view: &View, volume: &PersistentVolume) -> Reclaim {
-    let record = Record::of(volume);
+    // Only the record says which nodes to wait for. The controller reports a malformed one.
+    let Ok(record) = Record::parse(volume) else { return Reclaim::Wait };
     let reports = CopyReport::all(volume);
 
     // The copy of a deleted Node becomes an orphan if that node returns.

@@ -347,6 +347,29 @@ fn a_ready_node_is_left_to_flush_and_detach_before_its_volume_is_deleted() {
 }
 
 #[test]
+fn a_malformed_record_is_reported_and_neither_replaced_nor_reclaimed() {
+    let mut fixture = Fixture::with_bound_claim();
+    let key = Fixture::volume_key();
+    let intact = fixture.record().annotation();
+    let annotations = |fixture: &Fixture| fixture.cluster.json(&key)["metadata"]["annotations"].clone();
+
+    fixture.cluster.edit(&key, |volume| volume["metadata"]["annotations"][RECORD_ANNOTATION] = "{".into());
+    let damaged = annotations(&fixture);
+    let plan = fixture.step();
+    assert!(plan.contains("MalformedRecord"), "{plan}");
+    assert_eq!(annotations(&fixture), damaged);
+
+    fixture.cluster.remove(&Key::new(&CLAIMS, "x", "data"));
+    fixture.settle();
+    assert_eq!(fixture.cluster.names(&VOLUMES), ["pvc-c"]);
+    assert!(annotations(&fixture)[DELETE_ORDER].is_null());
+
+    fixture.cluster.edit(&key, |volume| volume["metadata"]["annotations"][RECORD_ANNOTATION] = intact.as_str().into());
+    fixture.settle();
+    assert_eq!(annotations(&fixture)[DELETE_ORDER], "0/c");
+}
+
+#[test]
 fn a_volume_without_a_record_never_creates_copies() {
     let mut fixture = Fixture::with_bound_claim();
     let storage = NodeStorage { orphans: [("pvc-c".to_owned(), Orphan::default())].into(), ..NodeStorage::default() };
