@@ -35,6 +35,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(10);
 const FAST_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to wait for an evicted pod to free its resources before evicting another.
 const POD_CLEANUP_TIMEOUT: Duration = Duration::from_secs(30);
+/// How many failed measurements in a row may postpone an eviction.
+pub(super) const MAX_FAILED_MEASUREMENTS: u32 = 10;
 /// Maximum number of files counted per directory of a pod.
 const MAX_ENTRIES: usize = 200_000;
 
@@ -65,10 +67,12 @@ impl EvictionManager {
         let mut tracker = ThresholdTracker::new(&self.config.kubelet);
         let start = Instant::now();
         let mut evicted = HashSet::new();
+        let mut meter = PodMeter::default();
 
         while !tracker.is_empty() && !self.sender.is_closed() {
             let evaluation = self.poll(&mut tracker, start).await;
             let Some(shortage) = evaluation.shortage else {
+                meter = PodMeter::default();
                 sleep(if evaluation.near_threshold { FAST_POLL_INTERVAL } else { POLL_INTERVAL }).await;
                 continue;
             };
@@ -79,7 +83,12 @@ impl EvictionManager {
                 continue;
             }
 
-            if !self.evict(&shortage, &mut evicted).await {
+            let Some(measured) = meter.measure(self.pods.as_ref(), shortage.signal).await else {
+                sleep(FAST_POLL_INTERVAL).await;
+                continue;
+            };
+
+            if !self.evict(&shortage, &measured, &mut evicted).await {
                 sleep(POLL_INTERVAL).await;
             }
         }
@@ -140,8 +149,9 @@ impl EvictionManager {
     ///
     /// `evicted` has the UIDs of earlier victims. Their phase does not show it while the masters are down, as a full disk
     /// may have caused.
-    async fn evict(&self, shortage: &Shortage, evicted: &mut HashSet<String>) -> bool {
-        let Some(candidate) = select_victim(self.candidates(shortage.signal, evicted).await, shortage.signal) else {
+    async fn evict(&self, shortage: &Shortage, measured: &UsageByUid, evicted: &mut HashSet<String>) -> bool {
+        let candidates = self.candidates(shortage.signal, measured, evicted).await;
+        let Some(candidate) = select_victim(candidates, shortage.signal) else {
             tracing::error!(resource = shortage.signal.resource(), "eviction threshold met, but no pod can be evicted");
             return false;
         };
@@ -169,7 +179,7 @@ impl EvictionManager {
     }
 
     /// A terminating pod is a candidate too, because it can go on filling the node throughout its grace period.
-    async fn candidates(&self, signal: Signal, evicted: &mut HashSet<String>) -> Vec<Candidate> {
+    async fn candidates(&self, signal: Signal, measured: &UsageByUid, evicted: &mut HashSet<String>) -> Vec<Candidate> {
         let earlier = std::mem::take(evicted);
         let mut pods: Vec<Arc<Pod>> = Vec::new();
         for (_, pod) in self.cache.read().pods() {
@@ -180,24 +190,11 @@ impl EvictionManager {
             }
         }
 
-        let measured = match signal.condition() {
-            Condition::DiskPressure => HashMap::new(),
-            _ => self
-                .pods
-                .usage()
-                .await
-                .map(|usage| usage.pods)
-                .unwrap_or_default()
-                .into_iter()
-                .map(|pod| (pod.uid.clone(), pod))
-                .collect(),
-        };
-
         let mut candidates = Vec::new();
         for pod in pods {
             let uid = pod.metadata.uid.clone().unwrap_or_default();
             let (used, containers) = match signal.condition() {
-                Condition::DiskPressure => self.disk_usage(&uid, signal).await,
+                Condition::DiskPressure => disk_usage(self.pods.as_ref(), &uid, signal).await,
                 _ => memory_or_pid_usage(measured.get(&uid), signal),
             };
             candidates.push(Candidate { pod, used, containers });
@@ -205,23 +202,66 @@ impl EvictionManager {
 
         candidates
     }
+}
 
-    /// A pod's disk usage in bytes or inodes: the total, and by container.
-    async fn disk_usage(&self, uid: &str, signal: Signal) -> (Option<u64>, Vec<(String, u64)>) {
-        let written = self.pods.writable_paths(uid).await.unwrap_or_default();
-        let volumes = shared_writable_paths(&self.pods.pod_dir(uid));
-        let work = move || {
-            let count = |dirs: &[PathBuf]| -> u64 {
-                let usages = dirs.iter().filter_map(|dir| usage(dir, u64::MAX, MAX_ENTRIES).ok());
-                usages.map(|used| if signal.is_bytes() { used.bytes } else { used.entries }).sum()
-            };
-            let containers: Vec<(String, u64)> = written.into_iter().map(|(name, dirs)| (name, count(&dirs))).collect();
-            let total = containers.iter().map(|(_, used)| used).sum::<u64>();
-            (Some(total.saturating_add(count(&volumes))), containers)
-        };
+type UsageByUid = HashMap<String, PodUsage>;
 
-        try_catch_blocking(work).await.unwrap_or_default()
+/// Measures the memory and processes of the pods during a shortage.
+///
+/// Without their usage, the victim may be a pod that is within its request, so a failure postpones the eviction. It does
+/// not do so for long, because the shortage itself may be the cause, and would then end only with the node.
+#[derive(Default)]
+pub(super) struct PodMeter {
+    failures: u32,
+}
+
+impl PodMeter {
+    /// `None` if the eviction is postponed. Empty if the usage is unknown, or the signal is a disk's.
+    pub(super) async fn measure(&mut self, pods: &dyn Pods, signal: Signal) -> Option<UsageByUid> {
+        if signal.condition() == Condition::DiskPressure {
+            return Some(UsageByUid::new());
+        }
+
+        match pods.usage().await {
+            Ok(usage) => {
+                self.failures = 0;
+                Some(usage.pods.into_iter().map(|pod| (pod.uid.clone(), pod)).collect())
+            }
+            Err(error) if self.failures < MAX_FAILED_MEASUREMENTS => {
+                tracing::warn!(%error, "failed to measure the pods; postponing the eviction");
+                self.failures += 1;
+                None
+            }
+            Err(error) => {
+                tracing::error!(%error, "failed to measure the pods; evicting by priority and request alone");
+                Some(UsageByUid::new())
+            }
+        }
     }
+}
+
+/// A pod's disk usage in bytes or inodes: the total, which may be unknown, and by container.
+pub(super) async fn disk_usage(pods: &dyn Pods, uid: &str, signal: Signal) -> (Option<u64>, Vec<(String, u64)>) {
+    let written = match pods.writable_paths(uid).await {
+        Ok(written) => written,
+        Err(error) => {
+            tracing::warn!(uid, %error, "failed to measure the pod's disk usage; ranking it as unknown");
+            return (None, Vec::new());
+        }
+    };
+
+    let volumes = shared_writable_paths(&pods.pod_dir(uid));
+    let work = move || {
+        let count = |dirs: &[PathBuf]| -> u64 {
+            let usages = dirs.iter().filter_map(|dir| usage(dir, u64::MAX, MAX_ENTRIES).ok());
+            usages.map(|used| if signal.is_bytes() { used.bytes } else { used.entries }).sum()
+        };
+        let containers: Vec<(String, u64)> = written.into_iter().map(|(name, dirs)| (name, count(&dirs))).collect();
+        let total = containers.iter().map(|(_, used)| used).sum::<u64>();
+        (Some(total.saturating_add(count(&volumes))), containers)
+    };
+
+    try_catch_blocking(work).await.unwrap_or_default()
 }
 
 /// Pods can get no more than their common limit leaves, so that they are evicted by rank before the kernel kills any. This is

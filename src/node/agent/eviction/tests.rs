@@ -1,9 +1,10 @@
 //! Tests for eviction thresholds, pod ranking and admission under pressure.
 
-use super::manager::cap_available_memory;
+use super::manager::{MAX_FAILED_MEASUREMENTS, PodMeter, cap_available_memory, disk_usage};
 use super::rank::{Candidate, eviction_message, select_victim};
 use super::thresholds::{Shortage, ThresholdTracker};
 use super::{is_critical, pressure_rejection};
+use crate::testing::FakePods;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_config::KubeletConfig;
 use raftsman_node_host::pressure::{Condition, Observation, Observations, Signal};
@@ -171,4 +172,31 @@ fn node_under_pressure_rejects_pods() {
     assert_eq!((rejection_of(&burstable, &memory), rejection_of(&tolerant, &memory)), (None, None));
     assert!(rejection_of(&burstable, &disk).is_some() && rejection_of(&tolerant, &disk).is_some());
     assert!(rejection_of(&critical, &disk).is_none() && is_critical(&critical) && !is_critical(&best_effort));
+}
+
+#[tokio::test]
+async fn a_failed_measurement_postpones_the_eviction_for_a_limited_time() {
+    let pods = FakePods::new();
+    let mut meter = PodMeter::default();
+
+    for _ in 0..2 {
+        *pods.fail_measurements.lock() = true;
+        for _ in 0..MAX_FAILED_MEASUREMENTS {
+            assert!(meter.measure(&pods, Signal::Memory).await.is_none());
+        }
+        assert!(meter.measure(&pods, Signal::Memory).await.is_some());
+
+        // A success starts the count anew.
+        *pods.fail_measurements.lock() = false;
+        assert!(meter.measure(&pods, Signal::Memory).await.is_some());
+    }
+}
+
+#[tokio::test]
+async fn disk_usage_that_cannot_be_measured_is_unknown_and_not_zero() {
+    let pods = FakePods::new();
+    assert_eq!(disk_usage(&pods, "p1", Signal::NodeFsInodes).await.0, Some(0));
+
+    *pods.fail_measurements.lock() = true;
+    assert_eq!(disk_usage(&pods, "p1", Signal::NodeFsInodes).await.0, None);
 }

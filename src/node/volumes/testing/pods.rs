@@ -32,6 +32,8 @@ pub struct FakePods {
     pub panic_on_start: Mutex<Option<String>>,
     /// `pods_named` fails, as it does for an unreadable record.
     pub fail_name_lookups: Mutex<bool>,
+    /// `usage` and `writable_paths` fail.
+    pub fail_measurements: Mutex<bool>,
     /// The UIDs of the pods whose record is damaged.
     pub damaged: Mutex<Vec<String>>,
     /// The UIDs passed to `pod`.
@@ -58,6 +60,7 @@ impl FakePods {
             exec_gate: Default::default(),
             panic_on_start: Mutex::default(),
             fail_name_lookups: Mutex::default(),
+            fail_measurements: Mutex::default(),
             damaged: Mutex::default(),
             polled: Mutex::default(),
             lease: Mutex::default(),
@@ -70,6 +73,10 @@ impl FakePods {
 
     fn event(&self, uid: &str) {
         let _ = self.events.send(RuntimeEvent::Pod { uid: uid.to_owned() });
+    }
+
+    fn check_measurement(&self) -> Result<(), RuntimeError> {
+        if *self.fail_measurements.lock() { Err(RuntimeError::Transient("cannot measure".to_owned())) } else { Ok(()) }
     }
 
     /// Makes the running attempt of a container exit.
@@ -273,6 +280,7 @@ impl Pods for FakePods {
     }
 
     async fn writable_paths(&self, uid: &str) -> Result<BTreeMap<String, Vec<PathBuf>>, RuntimeError> {
+        self.check_measurement()?;
         let pods = self.pods.lock();
         let names = pods.get(uid).into_iter().flat_map(|pod| &pod.containers).map(|container| &container.name);
         Ok(names.map(|name| (name.clone(), vec![self.dir.path().join(uid).join("written").join(name)])).collect())
@@ -283,6 +291,7 @@ impl Pods for FakePods {
     }
 
     async fn usage(&self) -> Result<MachineUsage, RuntimeError> {
+        self.check_measurement()?;
         let machine = Usage { cpu_total: 15_000_000, cpu_rate: 1_000_000, memory: 4096 };
         Ok(MachineUsage { time: SystemTime::now(), window: Duration::from_secs(15), machine, pods: Vec::new() })
     }
