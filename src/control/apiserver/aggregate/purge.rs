@@ -36,6 +36,8 @@ enum CallError {
     TimedOut,
     #[error("{method} {path} returned {code}: {message}")]
     Unsuccessful { method: Method, path: String, code: u16, message: String },
+    #[error("GET {path} returned no list; repair its server or delete the APIService")]
+    NoList { path: String },
 }
 
 /// Why the objects of one resource are not all gone.
@@ -175,7 +177,11 @@ async fn delete(server: &impl Server, path: &str) -> Result<bool, CallError> {
 
 /// The names on the first page of a list.
 async fn names(server: &impl Server, path: &str) -> Result<Vec<String>, CallError> {
-    let list = call(server, Method::GET, &format!("{path}?limit=500")).await?.unwrap_or_default();
+    let Some(list) = call(server, Method::GET, &format!("{path}?limit=500")).await? else { return Ok(Vec::new()) };
+    if !list.is_object() {
+        return Err(CallError::NoList { path: path.to_owned() });
+    }
+
     Ok(list.list("items").iter().map(|item| item.text("metadata.name").to_owned()).collect())
 }
 
@@ -232,6 +238,25 @@ mod tests {
         assert_eq!(*server.0.lock(), kept);
         server.0.lock().push("/v1/namespaces/x/bulk/held");
         assert_eq!(purge(&server, "/v1", "x").await.unwrap_err().to_string(), "bulk: objects remain, such as \"held\"");
+    }
+
+    /// Answers every request with this code, and a body that is not JSON.
+    struct ServerWithoutJson(u16);
+
+    impl Server for ServerWithoutJson {
+        async fn request(&self, _: Method, _: &str) -> Result<(u16, Value), CallError> {
+            Ok((self.0, Value::Null))
+        }
+    }
+
+    #[tokio::test]
+    async fn a_response_that_is_no_list_is_not_an_empty_list() {
+        let resource = json!({"verbs": ["list", "delete"]});
+
+        let error = purge_resource(&ServerWithoutJson(200), &resource, "/things").await.unwrap_err();
+        assert!(error.to_string().starts_with("GET /things returned no list"), "{error}");
+
+        purge_resource(&ServerWithoutJson(404), &resource, "/things").await.unwrap();
     }
 
     #[tokio::test]
