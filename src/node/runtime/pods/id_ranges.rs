@@ -10,7 +10,9 @@ use crate::supervisor::protocol::USERNS_ID_COUNT;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 use std::fs;
+use std::io::ErrorKind;
 use std::ops::Range;
+use std::path::Path;
 
 /// Above ordinary user IDs, and below those that some programs treat as negative.
 const DEFAULT_ID_RANGE: Range<u64> = 1 << 16..1 << 31;
@@ -33,12 +35,24 @@ pub(crate) fn allocate(config: &PodsConfig, uid: &str) -> Result<u32, RuntimeErr
         }
     }
 
-    let delegated = ["/etc/subuid", "/etc/subgid"].map(|path| fs::read_to_string(path).unwrap_or_default());
+    let delegated = [read_subids(Path::new("/etc/subuid"))?, read_subids(Path::new("/etc/subgid"))?];
     choose(uid, &delegated.join("\n"), &taken).ok_or_else(|| {
         RuntimeError::Transient(format!(
             "no range of {USERNS_ID_COUNT} ids is free for a user namespace (hostUsers: false): enlarge the range of {SUBID_OWNER} in /etc/subuid"
         ))
     })
+}
+
+/// Reads a file in subuid(5) format. A missing one delegates nothing, and user names need not be UTF-8.
+fn read_subids(path: &Path) -> Result<String, RuntimeError> {
+    match fs::read(path) {
+        Ok(content) => Ok(String::from_utf8_lossy(&content).into_owned()),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
+        Err(error) => Err(RuntimeError::Transient(format!(
+            "cannot choose the ids of a user namespace (hostUsers: false): {}: {error}; make the file readable",
+            path.display()
+        ))),
+    }
 }
 
 /// Picks a free range. `delegated` is in subuid(5) format. The search starts at a hash of the pod uid, so that agents
@@ -113,5 +127,18 @@ mod tests {
         let mapped = to_host_user(&user(vec![7]), 131_072).unwrap();
         assert_eq!((mapped.uid, mapped.gid, mapped.groups), (131_072, 196_607, vec![131_079]));
         assert!(to_host_user(&user(vec![65_536]), 131_072).unwrap_err().to_string().contains("65536 does not exist"));
+    }
+
+    #[test]
+    fn only_a_missing_file_delegates_nothing() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("subuid");
+        assert_eq!(read_subids(&path).unwrap(), "");
+
+        fs::write(&path, b"ren\xe9:100000:65536\nkubelet:65536:262144").unwrap();
+        assert_eq!(allocate_all(&read_subids(&path).unwrap()), [3, 4]);
+
+        // A directory is unreadable as a file, also for root.
+        assert!(read_subids(dir.path()).unwrap_err().is_transient());
     }
 }
