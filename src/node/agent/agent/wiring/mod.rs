@@ -76,6 +76,14 @@ impl Wiring {
         logs: HostLogs,
     ) -> Result<Self, AgentError> {
         let machine = MachineInfo::detect(&state_dir(&config));
+        if machine.memory == 0 || machine.disk == 0 {
+            tracing::error!(
+                memory = machine.memory,
+                disk = machine.disk,
+                "failed to measure the node's capacity; check /proc/meminfo and the disk of dataDir, then restart"
+            );
+        }
+
         add_default_reservations(&mut config.kubelet, &config.roles, machine.memory, pid_capacity());
         let events = EventRecorder::new(config.name.clone(), Arc::clone(&client.outbox));
 

@@ -249,7 +249,10 @@ impl UsageMeter {
         loop {
             let start = Instant::now();
             let written = if needs_writable_paths {
-                self.pods.writable_paths(&self.uid).await.unwrap_or_default()
+                self.pods.writable_paths(&self.uid).await.unwrap_or_else(|error| {
+                    tracing::warn!(%error, "failed to list the containers' files; they do not count towards limits");
+                    BTreeMap::new()
+                })
             } else {
                 BTreeMap::new()
             };
