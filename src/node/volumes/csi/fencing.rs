@@ -353,14 +353,20 @@ impl CsiDrivers {
     pub(super) async fn exclude_aliases(&self, published: &Record, pods: &dyn Pods) -> Result<(), VolumeError> {
         let target = self.kubelet.remap(&published.target_path);
         for other in self.fenced_records(self.records.all()?.into_iter().map(|(_, record)| record), pods) {
-            let is_alias = (&other.driver_name, &other.volume_handle)
-                != (&published.driver_name, &published.volume_handle)
-                && file_system::is_same(&target, &self.kubelet.remap(&other.target_path)).unwrap_or(false);
-            if is_alias {
-                let _guard = self.lock_volume(&other.driver_name, &other.volume_handle).await;
-                let reason = format!("volume {:?} shares its file system", published.volume);
-                self.exclude(&self.users(&other)?, &reason, pods).await?;
+            if (&other.driver_name, &other.volume_handle) == (&published.driver_name, &published.volume_handle) {
+                continue;
             }
+
+            let reason = match file_system::is_same(&target, &self.kubelet.remap(&other.target_path)) {
+                Ok(true) => format!("volume {:?} shares its file system", published.volume),
+                Ok(false) => continue,
+                // Nothing is mounted at a path that does not exist.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                Err(error) => format!("volume {:?} may share its file system: {error}", published.volume),
+            };
+
+            let _guard = self.lock_volume(&other.driver_name, &other.volume_handle).await;
+            self.exclude(&self.users(&other)?, &reason, pods).await?;
         }
 
         Ok(())
