@@ -18,6 +18,9 @@ pub struct Summary {
     status: FederationStatus,
     /// On the hub, if the user may list PlacementPolicies.
     placements: Vec<Placement>,
+    /// Why the PlacementPolicies could not be listed.
+    #[serde(rename = "placementsError", skip_serializing_if = "Option::is_none")]
+    placements_error: Option<String>,
 }
 
 #[derive(Debug, Clone, Serialize)]
@@ -49,11 +52,20 @@ impl Summary {
 
     async fn read(api: &Cluster) -> anyhow::Result<Self> {
         let status: FederationStatus = serde_json::from_value(api.read(PATH).await?)?;
-        let mut policies = Value::Null;
-        if status.is_hub {
-            policies = api.read(&format!("/apis/{GROUP}/{VERSION}/placementpolicies")).await.unwrap_or_default();
+        let mut summary = Self { status, ..Self::default() };
+
+        if summary.status.is_hub {
+            match api.read(&format!("/apis/{GROUP}/{VERSION}/placementpolicies")).await {
+                Ok(policies) => {
+                    summary.placements = policies.list("items").iter().map(Placement::from_policy).collect()
+                }
+                // The user may not list them, or their CRD is not installed yet.
+                Err(error) if matches!(error.code(), Some(403 | 404)) => {}
+                Err(error) => summary.placements_error = Some(error.to_string()),
+            }
         }
-        Ok(Self { status, placements: policies.list("items").iter().map(Placement::from_policy).collect() })
+
+        Ok(summary)
     }
 
     /// Whether the cluster reaches its hub and, on the hub, every member is healthy.
@@ -96,6 +108,9 @@ impl Summary {
             }));
             text += &format!("\n{}", columns(&rows));
         }
+        if let Some(error) = &self.placements_error {
+            text += &format!("\nThe placements could not be listed: {}\n", error.replace(char::is_control, " "));
+        }
 
         text
     }
@@ -117,7 +132,7 @@ pub(super) async fn run(common: &CommonFlags) -> anyhow::Result<ExitCode> {
     if !common.print_if_json(&json!(summary))? {
         raftsman_client::out!("{}", summary.text());
     }
-    Ok(if summary.is_healthy() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(if summary.is_healthy() && summary.placements_error.is_none() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 #[cfg(test)]
@@ -125,7 +140,7 @@ mod tests {
     use super::*;
 
     fn summary(status: Value) -> Summary {
-        Summary { status: serde_json::from_value(status).unwrap(), placements: Vec::new() }
+        Summary { status: serde_json::from_value(status).unwrap(), ..Summary::default() }
     }
 
     #[test]
