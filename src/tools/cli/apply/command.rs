@@ -273,6 +273,18 @@ fn parameters(options: &ApplyOptions) -> Vec<(&'static str, Option<String>)> {
     ]
 }
 
+/// The configuration that was last applied to a live object; null if there is none.
+fn last_applied(live: &Value) -> anyhow::Result<Value> {
+    match live["metadata"]["annotations"][LAST_APPLIED].as_str() {
+        None | Some("") => Ok(Value::Null),
+        Some(text) => serde_json::from_str(text).with_context(|| {
+            format!(
+                "annotation {LAST_APPLIED} is malformed, so the fields to delete are unknown (correct or remove it)"
+            )
+        }),
+    }
+}
+
 /// Applies one object.
 struct ObjectApply<'a> {
     cluster: &'a Cluster,
@@ -301,8 +313,7 @@ impl ObjectApply<'_> {
             Err(error) => return Err(error.into()),
         };
 
-        let last_applied = live["metadata"]["annotations"][LAST_APPLIED].as_str();
-        let last: Value = last_applied.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+        let last = last_applied(&live)?;
         let shape = shape(&self.resource.group, &self.resource.version, &self.resource.kind);
 
         // The annotations always contain the last applied configuration, so they cannot be removed as a whole: the

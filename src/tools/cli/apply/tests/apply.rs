@@ -150,6 +150,20 @@ async fn overwrite_false_preserves_changes_by_others() {
 }
 
 #[tokio::test]
+async fn a_malformed_last_applied_annotation_is_not_overwritten() {
+    let fake = FakeCluster::new();
+    let annotations = json!({ crate::apply::LAST_APPLIED: "{" });
+    let object = json!({"metadata": {"name": "a", "resourceVersion": "7", "annotations": annotations}}).to_string();
+    let server =
+        fake.server(move |line| discovery_response(line).unwrap_or(FakeResponse::Json(200, object.clone()))).await;
+
+    let (code, requests) = run_apply(&fake, &server, "-l x=z").await;
+
+    assert_eq!(code.unwrap(), ExitCode::FAILURE);
+    assert!(requests.is_empty(), "{requests:?}");
+}
+
+#[tokio::test]
 async fn force_keeps_object_if_replacement_cannot_be_created() {
     // The dry run reports invalid, forbidden or a server error; or only the real request is rejected.
     let untouched = &["PATCH", "POST"][..];
