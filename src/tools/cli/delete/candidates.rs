@@ -65,7 +65,8 @@ pub(super) async fn find_candidates(
             let text = |field: &str| item["metadata"][field].as_str().unwrap_or_default().to_owned();
             let name = text("name");
             let namespace = text("namespace");
-            all.push(Candidate { resource: selection.resource.clone(), namespace, name, uid: Some(text("uid")) });
+            let uid = item["metadata"]["uid"].as_str().map(str::to_owned);
+            all.push(Candidate { resource: selection.resource.clone(), namespace, name, uid });
         }
     }
 
