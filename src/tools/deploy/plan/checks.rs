@@ -4,6 +4,7 @@ use super::{files, ports, settings, upgrade};
 use crate::input::{Input, LocalState};
 use crate::observe::HostFacts;
 use crate::problem::Problem;
+use crate::remote::paths;
 use raftsman_config::{HostConfig, HostEntry, Role};
 use std::collections::BTreeMap;
 
@@ -157,6 +158,12 @@ impl HostCheck<'_> {
         if let Some(other) = local.cluster_id.as_ref().filter(|local| **local != config.cluster_id) {
             let remedy = "Check its address, or choose another directory with --out.";
             return self.fail(format!("belongs to {host_cluster}, but the local CA is that of {other}"), remedy);
+        }
+
+        if let Err(error) = settings::parse_record(self.facts.deployed_settings.as_deref()) {
+            let path = self.input.file.config_dir.join(paths::DEPLOYED_SETTINGS);
+            let remedy = "Delete it. Settings that the cluster file no longer has then stay on the host.";
+            return self.fail(format!("{} is malformed: {error}", path.display()), remedy);
         }
 
         let merged = match settings::merge(&self.input.file, self.host, config, self.facts.deployed_settings.as_deref())

@@ -52,14 +52,22 @@ pub fn record(file: &ClusterFile, host: &HostEntry) -> serde_json::Result<String
     serde_json::to_string_pretty(&wanted(file, host)?)
 }
 
-/// `deployed` is the last [`record`]; a host that was installed by hand has none.
+/// Reads the last [`record`]; a host that was installed by hand has none.
+pub fn parse_record(deployed: Option<&str>) -> serde_json::Result<Fields> {
+    match deployed {
+        Some(text) => serde_json::from_str(text),
+        None => Ok(Fields::new()),
+    }
+}
+
+/// `deployed` is the last [`record`], if any.
 pub fn merge(
     file: &ClusterFile,
     host: &HostEntry,
     current: &HostConfig,
     deployed: Option<&str>,
 ) -> serde_json::Result<Merged> {
-    let deployed: Fields = deployed.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+    let deployed = parse_record(deployed)?;
     let wanted = wanted(file, host)?;
     let defaults = new_host_defaults()?;
     let before = flatten(current)?;
