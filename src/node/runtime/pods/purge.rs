@@ -1,10 +1,12 @@
 //! Removes all pods and state of an agent that is no longer running.
 
 use crate::cgroup::{self, Hierarchies};
+use crate::interface::RuntimeError;
 use crate::pods::config::PodsConfig;
 use crate::pods::{log_paths, pidfd, sandbox, status};
 use raftsman_sys as sys;
 use std::fs;
+use std::io::ErrorKind;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -44,7 +46,17 @@ pub fn purge(config: &PodsConfig) -> Vec<String> {
         Err(error) => record_error(Err(error)),
     }
 
-    for uid in status::uids(config).unwrap_or_default() {
+    let uids = match status::uids(config) {
+        Ok(uids) => uids,
+        // No agent has run yet, or an earlier purge has finished.
+        Err(RuntimeError::Io { cause, .. }) if cause.kind() == ErrorKind::NotFound => Vec::new(),
+        Err(error) => {
+            record_error(Err(std::io::Error::other(error.to_string())));
+            Vec::new()
+        }
+    };
+
+    for uid in uids {
         log_paths::remove_pod_logs(config, &uid);
         sandbox::discard_spilled_records(&config.pod(&uid));
         let Ok(Some(processes)) = status::processes(&config.pod(&uid)) else {
