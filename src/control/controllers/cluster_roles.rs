@@ -254,7 +254,9 @@ mod tests {
                 let revision = cluster.view().revision();
                 match operation {
                     0 => cluster.remove(&Key::new(&CLUSTER_ROLES, "", &name)),
-                    _ => drop(cluster.put(object)),
+                    _ => {
+                        cluster.put(object);
+                    }
                 }
                 follow_changes(&mut cluster, &controller, revision);
 

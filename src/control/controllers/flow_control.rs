@@ -308,8 +308,12 @@ mod tests {
                 match operation {
                     0 => cluster.remove(&Key::new(&FLOW_SCHEMAS, "", name)),
                     1 => cluster.remove(&Key::new(&PRIORITY_LEVELS, "", level)),
-                    2 => drop(cluster.put(schema(name, level))),
-                    _ => drop(cluster.put(object("PriorityLevelConfiguration", level, json!({ "type": "Limited" })))),
+                    2 => {
+                        cluster.put(schema(name, level));
+                    }
+                    _ => {
+                        cluster.put(object("PriorityLevelConfiguration", level, json!({ "type": "Limited" })));
+                    }
                 }
 
                 if is_followed {

@@ -207,9 +207,13 @@ mod tests {
                 let mut pod = object("Pod", number, app);
                 match operation {
                     0 => cluster.remove(&Key::new(&REPLICATION_CONTROLLERS, "x", &number.to_string())),
-                    1 | 2 => drop(cluster.put(object("ReplicationController", number, app))),
+                    1 | 2 => {
+                        cluster.put(object("ReplicationController", number, app));
+                    }
                     3 => cluster.remove(&Key::new(&PODS, "x", &number.to_string())),
-                    4 => drop(cluster.put(pod)),
+                    4 => {
+                        cluster.put(pod);
+                    }
                     _ => {
                         let uid = format!("ReplicationController{owner}");
                         pod["metadata"]["ownerReferences"] = json!([{"uid": uid, "controller": true}]);

@@ -104,8 +104,12 @@ impl Amounts {
             MEMORY => self.memory = amount,
             STORAGE => self.storage = amount,
             PODS => self.pods = amount,
-            name if amount == 0 => drop(self.others.remove(name)),
-            name => drop(self.others.insert(name.into(), amount)),
+            name if amount == 0 => {
+                self.others.remove(name);
+            }
+            name => {
+                self.others.insert(name.into(), amount);
+            }
         }
     }
 

@@ -128,7 +128,9 @@ impl AddonPublisher {
 /// Returns when a watched directory has changed; never without inotify.
 async fn changed(inotify: Option<Inotify>) {
     match inotify.map(|inotify| raftsman_sys::register(inotify, Interest::READABLE)) {
-        Some(Ok(events)) => drop(events.readable().await),
+        Some(Ok(events)) => {
+            let _ = events.readable().await;
+        }
         _ => std::future::pending().await,
     }
 }

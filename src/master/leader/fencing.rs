@@ -59,7 +59,9 @@ impl SilenceChecks {
 
         loop {
             tokio::select! {
-                Some(name) = checks.next() => drop(checking.take(&name)),
+                Some(name) = checks.next() => {
+                    checking.take(&name);
+                }
                 _ = scans.tick() => for (name, due) in self.due_soon() {
                     if checking.insert(name.clone()) {
                         checks.push(self.check(name, due));

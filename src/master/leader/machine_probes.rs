@@ -45,7 +45,9 @@ impl MachineProbes {
 
         loop {
             tokio::select! {
-                Some(name) = probes.next() => drop(probed.take(&name)),
+                Some(name) = probes.next() => {
+                    probed.take(&name);
+                }
                 _ = scans.tick() => for node in self.store.view().list(&NODES, None) {
                     if self.target(node).is_some() && probed.insert(node.key.name().to_owned()) {
                         probes.push(self.probe_while_silent(node.key.name().to_owned()));

@@ -83,7 +83,9 @@ async fn annotate(reports: &Reports, nat: Option<IpAddr>) -> Result<(), Status> 
         let annotations = &mut node["metadata"]["annotations"];
         match &value {
             Some(value) => annotations[NAT_ANNOTATION] = value.as_str().into(),
-            None => drop(annotations.as_object_mut()?.remove(NAT_ANNOTATION)),
+            None => {
+                annotations.as_object_mut()?.remove(NAT_ANNOTATION);
+            }
         }
         Some(node)
     });

@@ -165,10 +165,14 @@ impl Reports {
                 (allowed, rejected) = permitted(None);
                 match self.api.create(&self.caller, &target.with_name(""), allowed, &options).await {
                     Err(status) if status.reason == "AlreadyExists" => {}
-                    result => drop(result?),
+                    result => {
+                        result?;
+                    }
                 }
             }
-            result => drop(result?),
+            result => {
+                result?;
+            }
         }
         self.warn_about_report(&reported, &rejected);
 

@@ -38,7 +38,9 @@ impl Reports {
             });
             match changed.await {
                 Err(status) if status.code == 404 => break,
-                result => drop(result?),
+                result => {
+                    result?;
+                }
             }
         }
 

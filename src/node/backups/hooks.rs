@@ -158,7 +158,9 @@ impl HookRunner {
     pub(crate) async fn recover(&self) {
         let run_pending = || async {
             match on_path(&self.directory, read_pending).await {
-                Ok(pending) => drop(join_all(pending.iter().map(|(uid, hook)| self.run_late(uid, hook))).await),
+                Ok(pending) => {
+                    join_all(pending.iter().map(|(uid, hook)| self.run_late(uid, hook))).await;
+                }
                 Err(error) => tracing::warn!(%error, "failed to read the post hooks of interrupted backups"),
             }
         };

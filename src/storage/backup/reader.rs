@@ -139,7 +139,9 @@ impl<R: Read> Reader<R> {
         self.totals.bytes += length as u64;
         match self.counts.get_mut(record.key.resource.as_str()) {
             Some(count) => *count += 1,
-            None => drop(self.counts.insert(record.key.resource.as_str().to_owned(), 1)),
+            None => {
+                self.counts.insert(record.key.resource.as_str().to_owned(), 1);
+            }
         }
 
         Ok(record)

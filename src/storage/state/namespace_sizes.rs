@@ -21,8 +21,12 @@ impl NamespaceSizes {
 
         let namespace = key.object.namespace.clone();
         match self.search(&namespace) {
-            Ok((position, bytes)) if bytes + after == before => drop(self.0.remove(position)),
-            Ok((position, bytes)) => drop(self.0.replace(position, (namespace, bytes + after - before))),
+            Ok((position, bytes)) if bytes + after == before => {
+                self.0.remove(position);
+            }
+            Ok((position, bytes)) => {
+                self.0.replace(position, (namespace, bytes + after - before));
+            }
             Err(position) => self.0.insert(position, (namespace, after)),
         }
     }

@@ -49,7 +49,9 @@ pub async fn read(api: &Cluster, keys: &CaKeys) -> anyhow::Result<(Inventory, Ve
     for (name, entry) in config_map["data"].as_object().into_iter().flatten() {
         let host = entry.as_str().and_then(|entry| keys.verify_inventory_entry(name, entry));
         match host.and_then(|host| serde_json::from_value(host).ok()) {
-            Some(access) => drop(inventory.insert(name.clone(), access)),
+            Some(access) => {
+                inventory.insert(name.clone(), access);
+            }
             None => unsigned.push(name.clone()),
         }
     }

@@ -57,7 +57,9 @@ impl Attributes {
         for name in xattr_names(location)? {
             let mut value = vec![0_u8; MAX_XATTR_BYTES];
             match rustix::fs::lgetxattr(location, &name[..], &mut value[..]) {
-                Ok(length) => drop(xattrs.insert(name, value[..length].to_vec())),
+                Ok(length) => {
+                    xattrs.insert(name, value[..length].to_vec());
+                }
                 // It was removed after it had been listed, or a link, which can have no ACL, has replaced the file.
                 Err(Errno::NODATA | Errno::NOTSUP) => {}
                 Err(error) => return Err(error.into()),

@@ -134,7 +134,9 @@ impl Walk {
         }
 
         match self.first_paths.entry((metadata.dev(), metadata.ino())) {
-            hash_map::Entry::Vacant(slot) => drop(slot.insert(entry.path.clone())),
+            hash_map::Entry::Vacant(slot) => {
+                slot.insert(entry.path.clone());
+            }
             hash_map::Entry::Occupied(first) => {
                 entry.kind = Kind::HardLink(first.get().clone());
                 *file = None;

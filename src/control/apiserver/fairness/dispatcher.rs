@@ -359,7 +359,9 @@ impl<L: Default> Dispatcher<L> {
         let Some(queue) = self.queues.get_mut(&index) else { return };
         match queue.waiting.front().and_then(|ticket| self.requests.get(ticket.0 as usize)) {
             Some(first) => queue.virtual_start = queue.virtual_start.max(first.virtual_time),
-            None if queue.executing == 0 => drop(self.queues.remove(&index)),
+            None if queue.executing == 0 => {
+                self.queues.remove(&index);
+            }
             None => {}
         }
     }

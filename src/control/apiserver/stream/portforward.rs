@@ -125,7 +125,9 @@ impl Forwarder {
 
             let request = stream.header("requestid").to_owned();
             match stream.header("streamtype") {
-                "error" => drop(errors.insert(request, (stream.output, reservation))),
+                "error" => {
+                    errors.insert(request, (stream.output, reservation));
+                }
                 _ => {
                     let error = errors.remove(&request).map(|(output, _)| output);
                     let connection = self.clone().connect(stream, error, client.failure());

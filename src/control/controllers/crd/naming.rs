@@ -152,7 +152,9 @@ impl Decision {
 
         let short: Vec<&str> = wanted.list("shortNames").iter().filter_map(Value::as_str).collect();
         match short.iter().find(|name| is_resource(name)) {
-            Some(name) => drop(conflict.get_or_insert(("ShortNamesConflict", format!("{name:?} is already in use")))),
+            Some(name) => {
+                conflict.get_or_insert(("ShortNamesConflict", format!("{name:?} is already in use")));
+            }
             None => set(&mut accepted, "shortNames", if short.is_empty() { Value::Null } else { short.into() }),
         }
         set(&mut accepted, "categories", wanted.at("categories").clone());

@@ -214,7 +214,9 @@ proptest! {
             match (operation, cluster.view().get(&key)) {
                 (0, _) => cluster.remove(&key),
                 (_, Some(_)) => cluster.edit(&key, |crd| crd["spec"] = wanted["spec"].clone()),
-                (_, None) => drop(cluster.put(wanted)),
+                (_, None) => {
+                    cluster.put(wanted);
+                }
             }
             follow_changes(&mut cluster, &controller, revision);
             assert_settled::<CrdController>(&mut cluster);
@@ -241,7 +243,9 @@ proptest! {
                 (0, _) => cluster.remove(&key),
                 (1 | 2, _) => _ = plan_all_then_write(&mut cluster, &controller),
                 (_, Some(_)) => cluster.edit(&key, |crd| crd["spec"] = wanted["spec"].clone()),
-                (_, None) => drop(cluster.put(wanted)),
+                (_, None) => {
+                    cluster.put(wanted);
+                }
             }
             prop_assert_eq!(duplicate_name(&cluster), None);
         }

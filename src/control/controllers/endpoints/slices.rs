@@ -331,7 +331,9 @@ fn reconcile(
     let mut new = Vec::new();
     for endpoint in desired {
         match positions.get(&identity(&endpoint)) {
-            Some((slice_index, position)) => drop(kept[*slice_index].insert(*position, endpoint)),
+            Some((slice_index, position)) => {
+                kept[*slice_index].insert(*position, endpoint);
+            }
             None => new.push(endpoint),
         }
     }

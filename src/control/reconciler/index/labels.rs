@@ -243,7 +243,9 @@ mod tests {
             for (operation, number, app, form) in steps {
                 match operation {
                     0 => cluster.remove(&Key::new(&PODS, "x", &number.to_string())),
-                    1 => drop(cluster.put(pod(number, app, form % 2))),
+                    1 => {
+                        cluster.put(pod(number, app, form % 2));
+                    }
                     _ => {
                         let view = cluster.view();
                         let selector = &selectors[form];
@@ -269,7 +271,9 @@ mod tests {
                 let mut pod = pod(number, app, form % 2);
                 match operation {
                     0 => cluster.remove(&Key::new(&PODS, "x", &number.to_string())),
-                    1 | 2 => drop(cluster.put(pod)),
+                    1 | 2 => {
+                        cluster.put(pod);
+                    }
                     3 | 4 => {
                         pod["metadata"]["ownerReferences"] = json!([{"uid": "owner", "controller": operation == 3}]);
                         cluster.put(pod);

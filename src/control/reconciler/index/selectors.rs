@@ -231,13 +231,17 @@ mod tests {
                 match operation {
                     0 => cluster.remove(&Key::new(&PODS, "x", &name)),
                     1 => cluster.remove(&Key::new(&BUDGETS, "x", &name)),
-                    2 => drop(cluster.put(json!({
-                        "apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": "x", "labels": labels},
-                    }))),
-                    _ => drop(cluster.put(json!({
-                        "apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": name, "namespace": "x"},
-                        "spec": {"selector": selector(app, form)},
-                    }))),
+                    2 => {
+                        cluster.put(json!({
+                            "apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": "x", "labels": labels},
+                        }));
+                    }
+                    _ => {
+                        cluster.put(json!({
+                            "apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": name, "namespace": "x"},
+                            "spec": {"selector": selector(app, form)},
+                        }));
+                    }
                 }
 
                 let view = cluster.view();

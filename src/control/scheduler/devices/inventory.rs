@@ -103,7 +103,9 @@ impl Inventory {
         for id in touched {
             match self.pools.get_mut(&id) {
                 Some(pool) if !pool.slices.is_empty() => pool.refresh(),
-                _ => drop(self.pools.remove(&id)),
+                _ => {
+                    self.pools.remove(&id);
+                }
             }
         }
 

@@ -134,7 +134,9 @@ impl NodeInfo {
             let claim = full_name(info, claim);
             match self.claims.get_mut(&claim) {
                 Some(count) if *count > 1 => *count -= 1,
-                _ => drop(self.claims.remove(&claim)),
+                _ => {
+                    self.claims.remove(&claim);
+                }
             }
         }
     }
@@ -244,7 +246,9 @@ impl Nodes {
         for image in before.images.keys() {
             match self.images.get_mut(image) {
                 Some(count) if *count > 1 => *count -= 1,
-                _ => drop(self.images.remove(image)),
+                _ => {
+                    self.images.remove(image);
+                }
             }
         }
     }

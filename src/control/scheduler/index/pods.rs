@@ -65,7 +65,9 @@ fn decrement<K: std::hash::Hash + Eq + ?Sized, O: std::borrow::Borrow<K> + std::
 ) {
     match counts.get_mut(key) {
         Some(count) if *count > 1 => *count -= 1,
-        _ => drop(counts.remove(key)),
+        _ => {
+            counts.remove(key);
+        }
     }
 }
 
@@ -123,7 +125,9 @@ impl Pods {
         decrement(&mut self.namespaces, key.namespace());
         match self.priorities.get_mut(&placed.info.priority) {
             Some(count) if *count > 1 => *count -= 1,
-            _ => drop(self.priorities.remove(&placed.info.priority)),
+            _ => {
+                self.priorities.remove(&placed.info.priority);
+            }
         }
 
         Some((id, placed))

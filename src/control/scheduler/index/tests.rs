@@ -142,13 +142,17 @@ proptest! {
                         set(pod, "metadata.deletionGracePeriodSeconds", 30);
                     });
                 }
-                Op::Move(node, zone) => drop(cluster.put(in_zone(&format!("n{node}"), &format!("z{zone}")))),
+                Op::Move(node, zone) => {
+                    cluster.put(in_zone(&format!("n{node}"), &format!("z{zone}")));
+                }
                 Op::RemoveNode(node) => cluster.remove(&node_key(node)),
                 Op::Taint(node, tainted) if exists(&node_key(node)) => {
                     let taints = if tainted { json!([{"key": "k", "effect": "NoSchedule"}]) } else { json!([]) };
                     cluster.edit(&node_key(node), |node| set(node, "spec.taints", taints));
                 }
-                Op::Label(team) => drop(cluster.put(namespace(if team == 0 { "t" } else { "u" }))),
+                Op::Label(team) => {
+                    cluster.put(namespace(if team == 0 { "t" } else { "u" }));
+                }
                 _ => {}
             }
 

@@ -151,7 +151,9 @@ mod tests {
                 let key = Key::new(&BUDGETS, namespace(number), &number.to_string());
                 match operation {
                     0 => cluster.remove(&key),
-                    _ => drop(cluster.put(budget(&key, app, allowed))),
+                    _ => {
+                        cluster.put(budget(&key, app, allowed));
+                    }
                 }
                 if operation == 1 {
                     cluster.compact(&BUDGETS);

@@ -147,7 +147,9 @@ impl SchedulingQueue {
         let key = queued.object.key.clone();
         match queued.stage {
             Stage::Ready => self.ready.insert(queued.info.priority, queued.created, &key),
-            Stage::Backoff(due) => drop(self.timed.insert((due, key.clone()))),
+            Stage::Backoff(due) => {
+                self.timed.insert((due, key.clone()));
+            }
             Stage::Unschedulable { plugins, deadline, .. } => {
                 self.unschedulable.insert(plugins, &queued.info);
                 self.timed.insert((deadline, key.clone()));
@@ -161,7 +163,9 @@ impl SchedulingQueue {
         let queued = self.pods.remove(key)?;
         match queued.stage {
             Stage::Ready => self.ready.remove(queued.info.priority, queued.created, key),
-            Stage::Backoff(due) => drop(self.timed.remove(&(due, key.clone()))),
+            Stage::Backoff(due) => {
+                self.timed.remove(&(due, key.clone()));
+            }
             Stage::Unschedulable { plugins, deadline, .. } => {
                 self.unschedulable.remove(plugins, &queued.info);
                 self.timed.remove(&(deadline, key.clone()));

@@ -217,7 +217,9 @@ impl Tailer {
     /// `None` if there is no such directory. Watching comes first, so that no new entry is missed.
     fn watch_and_list(&mut self, directory: &Path) -> Option<BTreeSet<PathBuf>> {
         match self.inotify.as_ref().map(|inotify| inotify.watch_entries(directory)) {
-            Some(Ok(watch)) => drop(self.watches.insert(watch, directory.to_owned())),
+            Some(Ok(watch)) => {
+                self.watches.insert(watch, directory.to_owned());
+            }
             Some(Err(_)) if !directory.is_dir() => return None,
             // Without a watch, as beyond `fs.inotify.max_user_watches`, the directories are polled.
             Some(Err(_)) | None => self.needs_scan = true,

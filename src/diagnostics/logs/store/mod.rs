@@ -98,7 +98,9 @@ impl Store {
             next_directory = u64::max(next_directory, number.saturating_add(1));
 
             match Stream::load(entry.path()) {
-                Ok(stream) => drop(streams.insert(stream.manifest().info.id.clone(), Arc::new(stream))),
+                Ok(stream) => {
+                    streams.insert(stream.manifest().info.id.clone(), Arc::new(stream));
+                }
                 Err(error) => {
                     tracing::warn!(path = %entry.path().display(), %error, "failed to load a log stream");
                     // A power loss left no manifest, without which the records cannot be attributed to anything.

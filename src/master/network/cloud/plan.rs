@@ -82,7 +82,9 @@ pub fn plan(view: &View) -> Plan {
     let mut gone = Vec::new();
     for route in view.list(&Resource::from(ROUTES), None).filter_map(|object| recorded_route(object)) {
         match missing.get(&route.pods).map(|desired| desired == route) {
-            Some(true) => drop(missing.remove(&route.pods)),
+            Some(true) => {
+                missing.remove(&route.pods);
+            }
             Some(false) => {}
             None => gone.push(route.clone()),
         }

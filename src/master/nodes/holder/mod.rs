@@ -167,7 +167,9 @@ impl Holder {
 
         tokio::select! {
             () = serve => {}
-            status = displaced => drop(out.try_send(Err(status))),
+            status = displaced => {
+                let _ = out.try_send(Err(status));
+            }
         }
     }
 }

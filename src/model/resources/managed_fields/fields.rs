@@ -148,7 +148,9 @@ fn add(left: &mut Map<String, Value>, right: Map<String, Value>) {
                     child.insert(MEMBER_MARKER.to_owned(), leaf());
                 }
             }
-            (_, right) => drop(left.insert(element, right)),
+            (_, right) => {
+                left.insert(element, right);
+            }
         }
     }
 }

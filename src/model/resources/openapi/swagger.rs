@@ -25,7 +25,9 @@ pub(super) fn convert_schema(source: &Value) -> Value {
         match key.as_str() {
             "type" if nullable || preserves_unknown && matches!(value.as_str(), Some("object" | "array")) => {}
             "properties" | "items" if nullable || preserves_unknown => {}
-            "$ref" => drop(out.insert(key.clone(), convert_ref(value))),
+            "$ref" => {
+                out.insert(key.clone(), convert_ref(value));
+            }
             // v3 wraps a reference that has siblings in `allOf`.
             "allOf" if value[0]["$ref"].is_string() => {
                 out.insert("$ref".to_owned(), convert_ref(&value[0]["$ref"]));
@@ -51,7 +53,9 @@ pub(super) fn convert_schema(source: &Value) -> Value {
                 out.insert("type".to_owned(), "string".into());
             }
             "allOf" | "anyOf" | "oneOf" | "not" | "default" | "nullable" | "additionalProperties" => {}
-            _ => drop(out.insert(key.clone(), value.clone())),
+            _ => {
+                out.insert(key.clone(), value.clone());
+            }
         }
     }
 

@@ -288,7 +288,9 @@ async fn wait_for_release(pods: &dyn Pods, uid: &str) {
         match pods.pod(uid).await {
             Ok(pod) if pod.released => return,
             Err(RuntimeError::NotFound(_)) => return,
-            _ => drop(timeout(FAST_POLL_INTERVAL, events.recv()).await),
+            _ => {
+                let _ = timeout(FAST_POLL_INTERVAL, events.recv()).await;
+            }
         }
     }
 }

@@ -112,7 +112,9 @@ async fn serve_tcp(local: SocketAddr, target: &watch::Receiver<SocketAddr>) -> i
         }
 
         match listener.accept().await {
-            Ok((client, _)) => drop(connections.spawn_boxed(relay_tcp(client, *target.borrow()))),
+            Ok((client, _)) => {
+                connections.spawn_boxed(relay_tcp(client, *target.borrow()));
+            }
             // Out of file descriptors.
             Err(_) => tokio::time::sleep(RETRY_DELAY).await,
         }

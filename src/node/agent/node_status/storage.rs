@@ -50,7 +50,9 @@ async fn read_records<T: Send + 'static>(read: impl FnOnce() -> Result<T, Volume
     match try_catch_blocking(read).await {
         Ok(Ok(value)) => return Some(value),
         Ok(Err(error)) => tracing::error!(%error, "failed to read CSI volume records; the Node keeps its volumes"),
-        Err(panic) => drop(panic.record("node", "reading the records of CSI volumes")),
+        Err(panic) => {
+            panic.record("node", "reading the records of CSI volumes");
+        }
     }
 
     None

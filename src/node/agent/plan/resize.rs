@@ -71,7 +71,9 @@ fn pending_resize(input: &PlanInput<'_>) -> Option<Resize> {
         match resize_action(input, kind, container) {
             ResizeAction::Unchanged => {}
             ResizeAction::Restart => any_restart = true,
-            ResizeAction::Limits(limits) => drop(containers.insert(container.name.clone(), limits)),
+            ResizeAction::Limits(limits) => {
+                containers.insert(container.name.clone(), limits);
+            }
         }
     }
 

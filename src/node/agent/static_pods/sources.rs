@@ -108,7 +108,9 @@ impl Sources {
                 }
 
                 match watch {
-                    Ok(watch) => drop(tokio::time::timeout(CHECK_INTERVAL, watch.changed()).await),
+                    Ok(watch) => {
+                        let _ = tokio::time::timeout(CHECK_INTERVAL, watch.changed()).await;
+                    }
                     Err(_) => tokio::time::sleep(CHECK_INTERVAL).await,
                 }
                 tokio::time::sleep(DEBOUNCE_DELAY).await;
@@ -124,7 +126,9 @@ impl Sources {
                         let error = error.to_string();
                         tracing::warn!(url, error, "failed to fetch static pod manifests; keeping the current pods")
                     }
-                    Err(panic) => drop(panic.record("node", "fetching the manifests of static pods")),
+                    Err(panic) => {
+                        panic.record("node", "fetching the manifests of static pods");
+                    }
                 }
                 tokio::time::sleep(CHECK_INTERVAL).await;
             }

@@ -77,7 +77,9 @@ impl Worker {
 
             match poll(fds.get_mut(..fd_count).unwrap_or_default(), timeout) {
                 Err(nix::Error::EINTR) => continue,
-                polled => drop(polled?),
+                polled => {
+                    polled?;
+                }
             }
 
             let [packets, datagrams, stop, woken] = fds.map(|fd| fd.any().unwrap_or(true));

@@ -35,8 +35,12 @@ impl Uplinks {
     fn update_cache(&self, family: IpFamily, current: Option<Uplink>) {
         if let Ok(mut cache) = self.cache.lock() {
             match current {
-                Some(uplink) => drop(cache.insert(family, uplink)),
-                None => drop(cache.remove(&family)),
+                Some(uplink) => {
+                    cache.insert(family, uplink);
+                }
+                None => {
+                    cache.remove(&family);
+                }
             }
         }
     }

@@ -115,7 +115,9 @@ impl PolicyTracker {
                     update.pods.push((uid.clone(), Some(Arc::clone(&isolation))));
                     self.pods.insert(name, (uid, isolation));
                 }
-                None => drop(self.pods.remove(&name)),
+                None => {
+                    self.pods.remove(&name);
+                }
             }
         }
 

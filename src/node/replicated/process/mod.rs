@@ -156,7 +156,9 @@ impl Process {
     async fn accept_requests(self: &Arc<Self>, listener: UnixListener) {
         loop {
             match listener.accept().await {
-                Ok((stream, _)) => drop(task::spawn(self.clone().respond(stream))),
+                Ok((stream, _)) => {
+                    task::spawn(self.clone().respond(stream));
+                }
                 Err(_) => tokio::time::sleep(ACCEPT_RETRY_DELAY).await,
             }
         }

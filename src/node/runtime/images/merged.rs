@@ -55,7 +55,9 @@ pub(crate) fn resolve_until(layers: &[PathBuf], path: &Path, mount_points: &[Pat
         let mut next = components.as_path().to_owned();
         match first {
             Component::RootDir => steps.clear(),
-            Component::ParentDir => drop(steps.pop()),
+            Component::ParentDir => {
+                steps.pop();
+            }
             Component::CurDir | Component::Prefix(_) => {}
             Component::Normal(name) => {
                 let parent = relative(&steps);

@@ -248,7 +248,9 @@ async fn monitor(inner: Weak<Inner>, uid: String, mut has_supervisor: bool) {
         tokio::select! {
             _ = &mut exit => {}
             // The connection is closed: reap the supervisor once it has exited.
-            () = events => drop(tokio::time::timeout(RETRY_DELAY, exit).await),
+            () = events => {
+                let _ = tokio::time::timeout(RETRY_DELAY, exit).await;
+            }
         }
     }
 }

@@ -109,7 +109,9 @@ fn stage_mount(staged: &StagedMount, users: &UserNamespace) -> io::Result<()> {
 
     match kind.is_dir() {
         true => fs::create_dir(&staged.at)?,
-        false => drop(File::create(&staged.at)?),
+        false => {
+            File::create(&staged.at)?;
+        }
     }
     sys::move_tree(&tree, &staged.at)
 }

@@ -116,7 +116,9 @@ impl CsiDrivers {
                 Some(FencingState::Registered(epoch)) if epoch.boot_id == self.boot_id => {
                     report.withdrawn.insert(name);
                 }
-                Some(FencingState::Excluded(reason)) => drop(report.unfenced.insert(name, reason)),
+                Some(FencingState::Excluded(reason)) => {
+                    report.unfenced.insert(name, reason);
+                }
                 _ => {}
             }
         }

@@ -28,7 +28,9 @@ impl Drop for RemoveOnDrop {
         let name = std::mem::take(&mut self.name);
         // Do not block the Raft thread. If the runtime shuts down first, the next start removes the directory.
         match tokio::runtime::Handle::try_current() {
-            Ok(_) => drop(rt::spawn(rt::blocking(move || remove(&*tree, &name)))),
+            Ok(_) => {
+                rt::spawn(rt::blocking(move || remove(&*tree, &name)));
+            }
             Err(_) => remove(&*tree, &name),
         }
     }

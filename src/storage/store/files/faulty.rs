@@ -119,8 +119,12 @@ impl Disk {
 
     fn change(&mut self, change: DirChange) {
         match &change {
-            DirChange::Link(name, file) => drop(self.names.insert(name.clone(), *file)),
-            DirChange::Unlink(name) => drop(self.names.remove(name)),
+            DirChange::Link(name, file) => {
+                self.names.insert(name.clone(), *file);
+            }
+            DirChange::Unlink(name) => {
+                self.names.remove(name);
+            }
         }
         self.changes.push(change);
     }
@@ -160,8 +164,12 @@ impl FaultyFiles {
             for change in std::mem::take(&mut disk.changes) {
                 if loss == Loss::Torn && rng.below(2) == 0 {
                     match change {
-                        DirChange::Link(name, file) => drop(disk.durable_names.insert(name, file)),
-                        DirChange::Unlink(name) => drop(disk.durable_names.remove(&name)),
+                        DirChange::Link(name, file) => {
+                            disk.durable_names.insert(name, file);
+                        }
+                        DirChange::Unlink(name) => {
+                            disk.durable_names.remove(&name);
+                        }
                     }
                 }
             }

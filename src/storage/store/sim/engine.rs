@@ -139,8 +139,12 @@ impl Engine for SimEngine {
         let mut database = self.database.lock();
         for change in batch.0 {
             match change {
-                Change::Put(key, value) => drop(database.map.insert(key, value)),
-                Change::Delete(key) => drop(database.map.remove(&key)),
+                Change::Put(key, value) => {
+                    database.map.insert(key, value);
+                }
+                Change::Delete(key) => {
+                    database.map.remove(&key);
+                }
                 Change::DeleteRange(from, to) => database.map.retain(|key, _| *key < from || *key >= to),
             }
         }

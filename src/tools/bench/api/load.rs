@@ -81,14 +81,18 @@ impl Worker for PodClient {
                 self.client.call(Method::POST, PODS, "application/json", pod).await?;
                 self.created += 1;
             }
-            Verb::Get => drop(self.client.get(&self.existing_pod_path(n)?).await?),
+            Verb::Get => {
+                self.client.get(&self.existing_pod_path(n)?).await?;
+            }
             Verb::Patch => {
                 let patch = Bytes::from(format!(r#"{{"metadata":{{"annotations":{{"bench.example/n":"{n}"}}}}}}"#));
                 self.client
                     .call(Method::PATCH, &self.existing_pod_path(n)?, "application/merge-patch+json", patch)
                     .await?;
             }
-            Verb::List => drop(self.client.get(&format!("{PODS}?limit={PAGE_SIZE}")).await?),
+            Verb::List => {
+                self.client.get(&format!("{PODS}?limit={PAGE_SIZE}")).await?;
+            }
         }
 
         Ok(())

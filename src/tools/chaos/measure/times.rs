@@ -160,8 +160,12 @@ pub fn pods_replaced(record: &RunRecord, app: &str, node: &str, span: &FaultSpan
         }
 
         match change.deleted {
-            true => drop(pods.remove(change.name.as_str())),
-            false => drop(pods.insert(&change.name, change)),
+            true => {
+                pods.remove(change.name.as_str());
+            }
+            false => {
+                pods.insert(&change.name, change);
+            }
         }
 
         if let Some((before, true)) = before {

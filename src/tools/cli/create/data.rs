@@ -123,8 +123,12 @@ impl ConfigMap {
         let mut binaries = Map::new();
         for (key, value) in self.data.read()? {
             match String::from_utf8(value) {
-                Ok(text) => drop(texts.insert(key, text.into())),
-                Err(error) => drop(binaries.insert(key, STANDARD.encode(error.as_bytes()).into())),
+                Ok(text) => {
+                    texts.insert(key, text.into());
+                }
+                Err(error) => {
+                    binaries.insert(key, STANDARD.encode(error.as_bytes()).into());
+                }
             }
         }
 

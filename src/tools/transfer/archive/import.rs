@@ -226,7 +226,9 @@ impl Unpacker {
 
         match kind {
             Kind::HardLink(_) => {}
-            Kind::Directory if is_root => drop(self.directories.insert(PathBuf::new(), attributes)),
+            Kind::Directory if is_root => {
+                self.directories.insert(PathBuf::new(), attributes);
+            }
             Kind::Directory => {
                 // A volume that cannot keep the owner or an attribute must fail the import while it is still staged.
                 let writable = Attributes { mode: attributes.mode | 0o700, ..attributes.clone() };

@@ -143,7 +143,9 @@ impl Generator {
                 }
                 5 => self.add_special(root),
                 6..=7 => self.add_hard_link(root),
-                8 => drop(self.free_name(root)),
+                8 => {
+                    self.free_name(root);
+                }
                 9..=12 => self.change_content(root),
                 _ => self.change_attributes(root),
             }
@@ -198,7 +200,9 @@ impl Generator {
             1 => fs::set_permissions(&path, Permissions::from_mode(self.below(0o10000) as u32)).unwrap(),
             2 => set_mtime(&any, self.below(1 << 32) as i64 - (1 << 30), self.below(1_000_000_000) as i64),
             3 => set(self.pick(&XATTRS).unwrap(), &b"\n\0=x"[..self.below(5) as usize]),
-            4 => drop(rustix::fs::lremovexattr(&path, self.pick(&XATTRS).unwrap())),
+            4 => {
+                let _ = rustix::fs::lremovexattr(&path, self.pick(&XATTRS).unwrap());
+            }
             5 => set("system.posix_acl_access", ACL),
             _ if path.is_dir() => set("system.posix_acl_default", ACL),
             _ => set("security.capability", CAPABILITY),

@@ -280,7 +280,9 @@ pub(in super::super) fn conditions_hold(
         match condition.evaluate(&inputs, &mut budget) {
             Ok(Value::Bool(true)) => {}
             Ok(_) => return Ok(Ok(false)),
-            Err(error) => drop(first_error.get_or_insert(error)),
+            Err(error) => {
+                first_error.get_or_insert(error);
+            }
         }
     }
 

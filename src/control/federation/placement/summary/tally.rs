@@ -47,7 +47,9 @@ impl Messages {
         for message in messages {
             match self.0.get_mut(message) {
                 Some(count) if *count > 1 => *count -= 1,
-                _ => drop(self.0.remove(message)),
+                _ => {
+                    self.0.remove(message);
+                }
             }
         }
     }

@@ -84,7 +84,9 @@ impl Site {
     fn reconcile(&mut self, work: &Key) {
         while let Some(write) = request(&mut self.cluster, work) {
             match write.operation {
-                Operation::Apply(manifest) => drop(self.cluster.put(manifest)),
+                Operation::Apply(manifest) => {
+                    self.cluster.put(manifest);
+                }
                 Operation::Delete => self.cluster.remove(&write.key),
             }
             self.run_pods(0);

@@ -146,7 +146,9 @@ proptest! {
                 },
                 Op::Remove(number) => cluster.remove(&key(number)),
                 Op::Follow => standby.follow(&cluster.view()),
-                Op::OtherLeads => drop(cluster.step(&SchedulerDriver::default(), &queue_key())),
+                Op::OtherLeads => {
+                    cluster.step(&SchedulerDriver::default(), &queue_key());
+                }
                 Op::Lead(is_executed) => {
                     let expected = plan(&mut cluster, &SchedulerDriver::default());
                     let driver = leader(&standby);

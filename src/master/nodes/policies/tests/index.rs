@@ -119,7 +119,9 @@ impl Node {
             let key = (resource, namespace, name);
             match json.is_empty() {
                 true => assert!(self.0.remove(&key).is_some(), "{key:?} was deleted but never sent"),
-                false => drop(self.0.insert(key, json.to_vec())),
+                false => {
+                    self.0.insert(key, json.to_vec());
+                }
             }
         }
     }
@@ -245,8 +247,12 @@ fn change(rng: &mut TestRng, objects: &mut Objects, index: &mut Index) -> String
 
             let text = format!("policy {key:?}: {policy:?}");
             match policy {
-                Some(policy) => drop(objects.policies.insert(key, policy)),
-                None => drop(objects.policies.remove(&key)),
+                Some(policy) => {
+                    objects.policies.insert(key, policy);
+                }
+                None => {
+                    objects.policies.remove(&key);
+                }
             }
             text
         }
@@ -267,8 +273,12 @@ fn change(rng: &mut TestRng, objects: &mut Objects, index: &mut Index) -> String
 
             let text = format!("pod {key:?}: {pod:?}");
             match pod {
-                Some(pod) => drop(objects.pods.insert(key, pod)),
-                None => drop(objects.pods.remove(&key)),
+                Some(pod) => {
+                    objects.pods.insert(key, pod);
+                }
+                None => {
+                    objects.pods.remove(&key);
+                }
             }
             text
         }

@@ -159,8 +159,12 @@ impl Node {
         let apply_put = |PolicyUpdate { resource, namespace, name, json }: PolicyUpdate| {
             let name = (namespace, name);
             match json.is_empty() {
-                true => drop(self.cache.write().delete(resource, &name)),
-                false => drop(self.cache.write().put(resource, &name, &json).unwrap()),
+                true => {
+                    self.cache.write().delete(resource, &name);
+                }
+                false => {
+                    self.cache.write().put(resource, &name, &json).unwrap();
+                }
             }
         };
         updates.puts.into_iter().for_each(apply_put);
@@ -170,8 +174,12 @@ impl Node {
         if *resource == "pods" {
             let name = (namespace.clone(), name.clone());
             match objects.get(changed).filter(own) {
-                Some(pod) => drop(self.cache.write().put("pods", &name, pod.to_string().as_bytes()).unwrap()),
-                None => drop(self.cache.write().delete("pods", &name)),
+                Some(pod) => {
+                    self.cache.write().put("pods", &name, pod.to_string().as_bytes()).unwrap();
+                }
+                None => {
+                    self.cache.write().delete("pods", &name);
+                }
             }
         }
 
@@ -235,8 +243,12 @@ impl Cluster {
         self.state.apply(1, &Txn { compares: Vec::new(), ops: vec![op], origin: None });
 
         match object {
-            Some(object) => drop(self.objects.insert(at.clone(), object)),
-            None => drop(self.objects.remove(&at)),
+            Some(object) => {
+                self.objects.insert(at.clone(), object);
+            }
+            None => {
+                self.objects.remove(&at);
+            }
         }
 
         let view = self.state.view();

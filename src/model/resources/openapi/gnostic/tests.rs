@@ -60,7 +60,9 @@ fn read(kind: &Message, bytes: &[u8]) -> Value {
                 let list = out.entry(*name).or_insert_with(|| json!([]));
                 list.as_array_mut().unwrap().push(value(encoding, &content));
             }
-            encoding => drop(out.insert((*name).to_owned(), value(encoding, &content))),
+            encoding => {
+                out.insert((*name).to_owned(), value(encoding, &content));
+            }
         }
     }
 

@@ -165,7 +165,9 @@ impl ContainerRunner {
                 self.record_create_error(state, pod, name, "CreateContainerError", error)
             }
             // The next plan resolves the image again and pulls it.
-            Err(CreateContainerError::ImageMissing) => drop(state.images.remove(name)),
+            Err(CreateContainerError::ImageMissing) => {
+                state.images.remove(name);
+            }
         }
     }
 

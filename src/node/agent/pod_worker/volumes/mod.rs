@@ -314,7 +314,9 @@ impl Volumes {
             Ok(Err(error)) => {
                 tracing::warn!(%error, "failed to refresh mounted files")
             }
-            Err(panic) => drop(panic.record("pod-worker", "refreshing mounted files")),
+            Err(panic) => {
+                panic.record("pod-worker", "refreshing mounted files");
+            }
         }
     }
 

@@ -67,7 +67,9 @@ pub(crate) fn compile(text: &[u8]) -> io::Result<Program> {
             match section.get_mut(&call) {
                 Some(existing) if existing.is_empty() || rules.is_empty() => existing.clear(),
                 Some(existing) => existing.extend(rules.iter().cloned()),
-                None => drop(section.insert(call, rules.clone())),
+                None => {
+                    section.insert(call, rules.clone());
+                }
             }
         }
     }

@@ -217,7 +217,9 @@ mod tests {
 
         tokio::select! {
             biased;
-            called = rt::timeout(Duration::from_secs(20), calls) => drop(called.unwrap()),
+            called = rt::timeout(Duration::from_secs(20), calls) => {
+                called.unwrap();
+            }
             () = requests => {}
         }
     }

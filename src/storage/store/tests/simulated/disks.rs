@@ -26,7 +26,9 @@ fn start_load(world: &Arc<World>, interval: Duration) -> (Arc<AtomicBool>, Arc<A
                 let target = running.get((client + n) as usize % running.len().max(1));
                 if let Some(target) = target.and_then(|id| world.client(*id)) {
                     match target.propose(put(&format!("k{}", n % 50), &"x".repeat(1_000))).await {
-                        Ok(_) => drop(written.fetch_add(1, Ordering::Relaxed)),
+                        Ok(_) => {
+                            written.fetch_add(1, Ordering::Relaxed);
+                        }
                         Err(StoreError::Overloaded(reason)) => {
                             panic!("refused through member {}: {reason}", target.member())
                         }

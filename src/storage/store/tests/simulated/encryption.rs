@@ -200,9 +200,13 @@ fn run_random_faults(seed: u64) -> u64 {
                     let name = format!("s{}", step % 20);
                     let text = format!("{SECRET_TEXT} {step}");
                     match client.propose(put("secrets", &name, &text)).await {
-                        Ok(Outcome::Committed(_)) => drop(written.insert(name, text)),
+                        Ok(Outcome::Committed(_)) => {
+                            written.insert(name, text);
+                        }
                         // Unknown outcome: the write may still commit later.
-                        _ => drop(written.remove(&name)),
+                        _ => {
+                            written.remove(&name);
+                        }
                     }
 
                     let _ = client.propose(put("configmaps", "c", PUBLIC_TEXT)).await;

@@ -42,8 +42,12 @@ fn nearest_pointer(object: &Value, field: &str) -> String {
 pub(super) fn remove(object: &mut Value, pointer: &str) {
     let (parent, last) = pointer.rsplit_once('/').unwrap();
     match object.pointer_mut(parent) {
-        Some(Value::Object(fields)) => drop(fields.remove(last)),
-        Some(Value::Array(items)) => drop(items.remove(last.parse().unwrap())),
+        Some(Value::Object(fields)) => {
+            fields.remove(last);
+        }
+        Some(Value::Array(items)) => {
+            items.remove(last.parse().unwrap());
+        }
         _ => {}
     }
 }

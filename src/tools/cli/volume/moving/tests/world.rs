@@ -118,7 +118,9 @@ impl World {
             Write::Delete { kind: kind @ (Kind::Claim | Kind::Pod), name, .. } => {
                 self.edit(*kind, name, "metadata.deletionTimestamp", "now");
             }
-            Write::Delete { kind, name, .. } => drop(self.objects.remove(&(*kind, name.clone()))),
+            Write::Delete { kind, name, .. } => {
+                self.objects.remove(&(*kind, name.clone()));
+            }
         }
     }
 
