@@ -2,8 +2,10 @@
 
 use crate::kind::KindInfo;
 
+pub const AUTHENTICATION: &str = "authentication.k8s.io";
+pub const AUTHORIZATION: &str = "authorization.k8s.io";
 /// API groups of the review kinds.
-pub const GROUPS: [&str; 2] = ["authentication.k8s.io", "authorization.k8s.io"];
+pub const GROUPS: [&str; 2] = [AUTHENTICATION, AUTHORIZATION];
 
 const fn review(group: &'static str, kind: &'static str, plural: &'static str) -> KindInfo {
     let (singular, _) = plural.split_at(plural.len() - 1);
@@ -22,10 +24,10 @@ const fn review(group: &'static str, kind: &'static str, plural: &'static str) -
 }
 
 pub const REVIEWS: &[KindInfo] = &[
-    review(GROUPS[0], "SelfSubjectReview", "selfsubjectreviews"),
-    review(GROUPS[0], "TokenReview", "tokenreviews"),
-    KindInfo { namespaced: true, ..review(GROUPS[1], "LocalSubjectAccessReview", "localsubjectaccessreviews") },
-    review(GROUPS[1], "SelfSubjectAccessReview", "selfsubjectaccessreviews"),
-    review(GROUPS[1], "SelfSubjectRulesReview", "selfsubjectrulesreviews"),
-    review(GROUPS[1], "SubjectAccessReview", "subjectaccessreviews"),
+    review(AUTHENTICATION, "SelfSubjectReview", "selfsubjectreviews"),
+    review(AUTHENTICATION, "TokenReview", "tokenreviews"),
+    KindInfo { namespaced: true, ..review(AUTHORIZATION, "LocalSubjectAccessReview", "localsubjectaccessreviews") },
+    review(AUTHORIZATION, "SelfSubjectAccessReview", "selfsubjectaccessreviews"),
+    review(AUTHORIZATION, "SelfSubjectRulesReview", "selfsubjectrulesreviews"),
+    review(AUTHORIZATION, "SubjectAccessReview", "subjectaccessreviews"),
 ];

@@ -176,11 +176,11 @@ fn parse_attributes(body: &Value) -> Result<Attributes, Cause> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raftsman_resources::reviews::GROUPS;
+    use raftsman_resources::reviews::{AUTHENTICATION, AUTHORIZATION};
 
     fn run_review(plural: &str, namespace: &str, spec: Value) -> Result<Value, Status> {
         let admin = UserInfo::new("admin", [MASTERS.to_owned()]);
-        let group = if plural == "tokenreviews" { GROUPS[0] } else { GROUPS[1] };
+        let group = if plural == "tokenreviews" { AUTHENTICATION } else { AUTHORIZATION };
         let access = Access::new(&crate::config::ApiConfig::default());
         let view = View::default();
         let context = ReviewContext { access: &access, view: &view, now: 0 };

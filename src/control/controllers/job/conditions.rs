@@ -54,8 +54,13 @@ pub(super) fn terminal_for(target: &JobCondition, now: &Now) -> JobCondition {
     }
 }
 
+const POD_FAILURE_POLICY: &str = "PodFailurePolicy";
+const BACKOFF_LIMIT_EXCEEDED: &str = "BackoffLimitExceeded";
+const DEADLINE_EXCEEDED: &str = "DeadlineExceeded";
+const MAX_FAILED_INDEXES_EXCEEDED: &str = "MaxFailedIndexesExceeded";
+const FAILED_INDEXES: &str = "FailedIndexes";
 const REASONS: &[&str] =
-    &["PodFailurePolicy", "BackoffLimitExceeded", "DeadlineExceeded", "MaxFailedIndexesExceeded", "FailedIndexes"];
+    &[POD_FAILURE_POLICY, BACKOFF_LIMIT_EXCEEDED, DEADLINE_EXCEEDED, MAX_FAILED_INDEXES_EXCEEDED, FAILED_INDEXES];
 
 /// The condition's reason as a static string for an Event.
 pub(super) fn known_reason(reason: Option<&str>) -> &'static str {
@@ -85,13 +90,13 @@ pub(super) fn evaluate(ctx: &mut SyncContext<'_>, summary: &PodResults) -> Optio
         summary.members.iter().filter(|member| ctx.spec.pod_failure_policy.is_some() && member.has_failed(ctx));
     for member in failed_pods {
         if let failure_policy::PolicyAction::FailJob(message) = failure_policy::evaluate(ctx.spec, &member.decoded()) {
-            return failed(REASONS[0], &message);
+            return failed(POD_FAILURE_POLICY, &message);
         }
     }
 
     let limit = usize::try_from(ctx.spec.backoff_limit.unwrap_or(6)).unwrap_or(0);
     if summary.failed > limit || too_many_restarts(ctx, summary, limit) {
-        return failed(REASONS[1], "Job has reached the specified backoff limit");
+        return failed(BACKOFF_LIMIT_EXCEEDED, "Job has reached the specified backoff limit");
     }
 
     if let (Some(deadline), Some(start), false) =
@@ -99,7 +104,7 @@ pub(super) fn evaluate(ctx: &mut SyncContext<'_>, summary: &PodResults) -> Optio
     {
         let left = seconds(deadline).saturating_sub(now.since(start.0));
         if left.is_zero() {
-            return failed(REASONS[2], "Job was active longer than specified deadline");
+            return failed(DEADLINE_EXCEEDED, "Job was active longer than specified deadline");
         }
         ctx.plan.requeue(left);
     }
@@ -107,11 +112,14 @@ pub(super) fn evaluate(ctx: &mut SyncContext<'_>, summary: &PodResults) -> Optio
     if let Some(failed_indexes) = &summary.failed_indexes {
         let max = ctx.spec.max_failed_indexes.and_then(|max| usize::try_from(max).ok());
         if max.is_some_and(|max| failed_indexes.len() > max) {
-            return failed(REASONS[3], "Job has exceeded the specified maximal number of failed indexes");
+            return failed(
+                MAX_FAILED_INDEXES_EXCEEDED,
+                "Job has exceeded the specified maximal number of failed indexes",
+            );
         }
         let all = failed_indexes.len() + summary.completed_indexes.len();
         if !failed_indexes.is_empty() && all >= ctx.completions().unwrap_or(0) as usize {
-            return failed(REASONS[4], "Job has failed indexes");
+            return failed(FAILED_INDEXES, "Job has failed indexes");
         }
     }
 

@@ -6,6 +6,7 @@ use raftsman_sys::SharedPage;
 use std::io;
 use std::path::Path;
 use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicU32, AtomicU64};
 use std::time::Duration;
 
 #[derive(Debug)]
@@ -30,12 +31,12 @@ impl LeasePage {
 
     /// The current lease. A lease written before the last reboot reads as none.
     pub(crate) fn read(&self) -> FencingLease {
-        if self.page.u64s[0].load(SeqCst) != self.boot {
+        if self.writer_boot().load(SeqCst) != self.boot {
             return FencingLease::default();
         }
         // Read the epoch last: a new expiry is then paired with its own epoch or a newer one, which admits no pod.
-        let until = Duration::from_nanos(self.page.u64s[1].load(SeqCst));
-        FencingLease { epoch: self.page.u32s[0].load(SeqCst), until }
+        let until = Duration::from_nanos(self.expiry().load(SeqCst));
+        FencingLease { epoch: self.epoch().load(SeqCst), until }
     }
 
     pub(crate) fn unmap(self) {
@@ -45,13 +46,27 @@ impl LeasePage {
     /// Writes a new lease. Only one process may write at a time.
     pub(crate) fn write(&self, lease: FencingLease) {
         // Write the epoch first, so that a pod of the old epoch never sees the new expiry paired with its own epoch.
-        self.page.u32s[0].store(lease.epoch, SeqCst);
-        if self.page.u64s[0].load(SeqCst) != self.boot {
-            self.page.u64s[1].store(0, SeqCst);
-            self.page.u64s[0].store(self.boot, SeqCst);
+        self.epoch().store(lease.epoch, SeqCst);
+        if self.writer_boot().load(SeqCst) != self.boot {
+            self.expiry().store(0, SeqCst);
+            self.writer_boot().store(self.boot, SeqCst);
         }
         let until = u64::try_from(lease.until.as_nanos()).unwrap_or(u64::MAX);
-        self.page.u64s[1].store(until, SeqCst);
+        self.expiry().store(until, SeqCst);
+    }
+
+    fn epoch(&self) -> &AtomicU32 {
+        &self.page.u32s[0]
+    }
+
+    /// The [`boot_id_prefix`] of the boot in which the lease was written.
+    fn writer_boot(&self) -> &AtomicU64 {
+        &self.page.u64s[0]
+    }
+
+    /// [`FencingLease::until`] in nanoseconds.
+    fn expiry(&self) -> &AtomicU64 {
+        &self.page.u64s[1]
     }
 }
 

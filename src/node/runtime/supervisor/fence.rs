@@ -23,6 +23,7 @@ use serde::{Deserialize, Serialize};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicU32;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, Instant};
 
@@ -62,39 +63,47 @@ pub(crate) struct Gate {
 
 impl Gate {
     fn new(epoch: u32) -> io::Result<Self> {
-        let page = SharedPage::anonymous()?;
-        page.u32s[0].store(epoch, SeqCst);
-        Ok(Self { page })
+        let gate = Self { page: SharedPage::anonymous()? };
+        gate.admitted_epoch().store(epoch, SeqCst);
+        Ok(gate)
     }
 
     /// The epoch in which the pod was admitted; 0 if it must be frozen.
     pub(crate) fn epoch(&self) -> u32 {
-        self.page.u32s[0].load(SeqCst)
+        self.admitted_epoch().load(SeqCst)
     }
 
     fn admit(&self, epoch: u32) {
-        self.page.u32s[0].store(epoch, SeqCst);
-        sys::futex_wake(&self.page.u32s[0]);
+        self.admitted_epoch().store(epoch, SeqCst);
+        sys::futex_wake(self.admitted_epoch());
     }
 
     /// Revokes the admission for `epoch`; the pod then needs a new grant. Returns false if it has been admitted to
     /// another epoch meanwhile.
     pub(crate) fn close(&self, epoch: u32) -> bool {
-        self.page.u32s[0].compare_exchange(epoch, 0, SeqCst, SeqCst).is_ok()
+        self.admitted_epoch().compare_exchange(epoch, 0, SeqCst, SeqCst).is_ok()
     }
 
     /// Blocks until the pod is admitted or the timeout expires.
     pub(crate) fn wait_for_admission(&self, timeout: Duration) {
-        sys::futex_wait(&self.page.u32s[0], 0, timeout);
+        sys::futex_wait(self.admitted_epoch(), 0, timeout);
     }
 
     /// Whether the supervisor is creating a container, and would hang if the pod were frozen midway.
     pub(crate) fn is_busy(&self) -> bool {
-        self.page.u32s[1].load(SeqCst) != 0
+        self.busy_flag().load(SeqCst) != 0
     }
 
     fn set_busy(&self, busy: bool) {
-        self.page.u32s[1].store(busy.into(), SeqCst);
+        self.busy_flag().store(busy.into(), SeqCst);
+    }
+
+    fn admitted_epoch(&self) -> &AtomicU32 {
+        &self.page.u32s[0]
+    }
+
+    fn busy_flag(&self) -> &AtomicU32 {
+        &self.page.u32s[1]
     }
 }
 

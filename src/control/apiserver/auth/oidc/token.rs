@@ -7,7 +7,8 @@ use serde::de::IgnoredAny;
 use serde_json::Value;
 
 /// Google's issuer name has two forms (OpenID Connect, section 15.6.2).
-const GOOGLE_ISSUERS: [&str; 2] = ["accounts.google.com", "https://accounts.google.com"];
+const GOOGLE_ISSUER: &str = "https://accounts.google.com";
+const GOOGLE_SHORT_ISSUER: &str = "accounts.google.com";
 
 /// The JOSE header.
 #[derive(Debug, Default, Deserialize)]
@@ -65,7 +66,7 @@ impl<'a> Token<'a> {
     /// The unverified `iss` claim.
     pub(crate) fn issuer(&self) -> &str {
         match self.claims.get("iss").and_then(Value::as_str).unwrap_or_default() {
-            short if short == GOOGLE_ISSUERS[0] => GOOGLE_ISSUERS[1],
+            GOOGLE_SHORT_ISSUER => GOOGLE_ISSUER,
             issuer => issuer,
         }
     }

@@ -30,8 +30,9 @@ use serde_json::{Map, Value, json};
 
 pub struct Job;
 
+const UID_LABEL: &str = "batch.kubernetes.io/controller-uid";
 /// Labels that identify a Job's pods by UID and by name, each in its prefixed and its legacy form.
-const UID_LABELS: &[&str] = &["batch.kubernetes.io/controller-uid", "controller-uid"];
+const UID_LABELS: &[&str] = &[UID_LABEL, "controller-uid"];
 const NAME_LABELS: &[&str] = &["batch.kubernetes.io/job-name", "job-name"];
 
 impl Job {
@@ -184,7 +185,7 @@ fn generate_selector(object: &mut Value) {
     }
 
     if let Some(selected) = raftsman_apimachinery::value::ensure(object, "spec.selector.matchLabels") {
-        selected.entry(UID_LABELS[0]).or_insert_with(|| uid.as_str().into());
+        selected.entry(UID_LABEL).or_insert_with(|| uid.as_str().into());
     }
 }
 
