@@ -2,6 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use raftsman_apimachinery::plural::guess_plural;
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At as _;
 use raftsman_apiserver::write::{Api, Caller, DeleteOptions, Target, WriteOptions};
@@ -118,8 +119,7 @@ pub(crate) fn key_of(object: &Value) -> Key {
     let group = object.text("apiVersion").rsplit_once('/').map_or("", |(group, _)| group);
     let resource = match object.text("kind") {
         "CustomResourceDefinition" => Resource::from(CRDS),
-        "ClusterProperty" => Resource::new(group, "clusterproperties"),
-        kind => Resource::new(group, &format!("{}s", kind.to_lowercase())),
+        kind => Resource::new(group, &guess_plural(kind)),
     };
     Key::new(&resource, object.text("metadata.namespace"), object.text("metadata.name"))
 }

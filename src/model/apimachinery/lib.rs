@@ -11,6 +11,7 @@ pub mod manifest;
 pub mod meta;
 pub mod names;
 pub mod patch;
+pub mod plural;
 pub mod quantity;
 pub mod quote;
 pub mod schema;

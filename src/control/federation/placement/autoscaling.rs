@@ -2,6 +2,7 @@
 
 use super::policy::Policy;
 use crate::membership::json_of;
+use raftsman_apimachinery::plural::guess_plural;
 use raftsman_apimachinery::value::At;
 use raftsman_reconciler::objects::AUTOSCALERS;
 use raftsman_state::{Change, Key, Object, Resource, View};
@@ -62,7 +63,7 @@ pub(super) fn targets(change: &Change) -> Vec<Key> {
 
     let target = |object: &Arc<Object>| {
         let ScaleTarget { kind, name } = ScaleTarget::of(object);
-        let plural = format!("{}s", kind.to_lowercase());
+        let plural = guess_plural(kind);
         let group = if plural == "replicationcontrollers" { "" } else { "apps" };
 
         Key::new(&Resource::new(group, &plural), object.key.namespace(), name)

@@ -8,6 +8,7 @@ pub mod extremes;
 use crate::{Action, Controller, ExecuteError, Now, Plan, Propagation};
 use jiff::Timestamp;
 use raftsman_apimachinery::meta;
+use raftsman_apimachinery::plural::guess_plural;
 use raftsman_apimachinery::value::{At, copy, ensure, remove, set, set_default};
 use raftsman_resources::kind::Subresource;
 use raftsman_state::Key;
@@ -40,22 +41,8 @@ pub fn was_decoded<T: Send + Sync + 'static>(object: &Object) -> bool {
 
 fn resource(object: &Value) -> Resource {
     let group = object.text("apiVersion").rsplit_once('/').map_or("", |(group, _)| group);
-    let plural = match object.text("kind") {
-        "Endpoints" => "endpoints".to_owned(),
-        "IPAddress" => "ipaddresses".to_owned(),
-        "PlacementPolicy" => "placementpolicies".to_owned(),
-        "NetworkPolicy" => "networkpolicies".to_owned(),
-        "Ingress" => "ingresses".to_owned(),
-        "IngressClass" => "ingressclasses".to_owned(),
-        "StorageClass" => "storageclasses".to_owned(),
-        "VolumeAttributesClass" => "volumeattributesclasses".to_owned(),
-        "DeviceClass" => "deviceclasses".to_owned(),
-        "CSIStorageCapacity" => "csistoragecapacities".to_owned(),
-        "ValidatingAdmissionPolicy" => "validatingadmissionpolicies".to_owned(),
-        kind => format!("{}s", kind.to_lowercase()),
-    };
 
-    Resource::new(group, &plural)
+    Resource::new(group, &guess_plural(object.text("kind")))
 }
 
 fn key_of(object: &Value) -> Key {

@@ -126,6 +126,7 @@ mod tests {
     use super::*;
     use crate::crd::{CrdSource, ServedCrd};
     use crate::openapi::join;
+    use raftsman_apimachinery::plural::guess_plural;
     use std::sync::Arc;
 
     fn fragment(format: Format, group: &str, kind: &str, subresources: Value) -> Fragment {
@@ -135,7 +136,7 @@ mod tests {
                 "schema": { "openAPIV3Schema": { "type": "object", "properties": { "spec": { "type": "object" } } } },
             }] },
             "status": {
-                "acceptedNames": { "plural": format!("{}s", kind.to_lowercase()), "kind": kind },
+                "acceptedNames": { "plural": guess_plural(kind), "kind": kind },
                 "conditions": [{ "type": "Established", "status": "True" }],
             },
         });

@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use partial::{Container, Detail, Owner, Pod, timestamp};
 use raftsman_api::fencing::REPLACED_CONDITION;
 use raftsman_api::problems::{ObjectRef, Problem, Scope, Severity};
+use raftsman_apimachinery::plural::guess_plural;
 use raftsman_state::Object;
 use std::time::Duration;
 
@@ -276,7 +277,7 @@ fn workload(object: &Object, pod: &Pod) -> Option<ObjectRef> {
     }
 
     // An owner reference does not name a resource. That of a custom kind is left out.
-    let resource = if owner.is_built_in() { format!("{}s", owner.kind.to_lowercase()) } else { String::new() };
+    let resource = if owner.is_built_in() { guess_plural(&owner.kind) } else { String::new() };
 
     Some(ObjectRef::api(owner.group(), &resource, &owner.kind, namespace, &owner.name))
 }

@@ -3,6 +3,7 @@
 use crate::cluster::PAUSE_IMAGE;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use raftsman_apimachinery::plural::guess_plural;
 use serde_json::{Map, Value, json};
 use std::fmt::Display;
 
@@ -44,12 +45,7 @@ pub(super) fn collection_of(object: &Value) -> String {
     let kind = object["kind"].as_str().unwrap_or_default();
     let root = if api_version.contains('/') { "apis" } else { "api" };
 
-    let singular = kind.to_lowercase();
-    let resource = match singular.strip_suffix('y') {
-        Some(stem) => format!("{stem}ies"),
-        None if singular.ends_with('s') => format!("{singular}es"),
-        None => format!("{singular}s"),
-    };
+    let resource = guess_plural(kind);
 
     if CLUSTER_KINDS.contains(&kind) {
         return format!("/{root}/{api_version}/{resource}");
@@ -166,7 +162,7 @@ pub(super) fn applications(count: usize, revision: impl Display) -> String {
 
 /// A CRD of the kind `kind`, with one version and a status subresource.
 fn crd(group: &str, kind: &str, spec: Value) -> Value {
-    let plural = format!("{}s", kind.to_lowercase());
+    let plural = guess_plural(kind);
     let status = json!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true });
     let version = json!({
         "name": "v1",

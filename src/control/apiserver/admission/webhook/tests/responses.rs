@@ -55,7 +55,7 @@ impl Hook {
         config["webhooks"][0]["matchConditions"] = json!([]);
         config["webhooks"][0]["rules"][0]["operations"] = json!([self.operation]);
 
-        let plural = format!("{}s", self.kind.to_lowercase());
+        let plural = raftsman_apimachinery::plural::guess_plural(self.kind);
         let hooks = Target::named("admissionregistration.k8s.io", "v1", &plural, "", "").unwrap();
         api.create(&caller, &hooks, config, &WriteOptions::default()).await.unwrap();
 
