@@ -27,7 +27,7 @@ const STORE_ENTRIES: [&str; 12] = [
     "lineage",
 ];
 /// In `DATA_DIR/node`, besides the pods and local volumes.
-const NODE_ENTRIES: [&str; 19] = [
+const NODE_ENTRIES: [&str; 21] = [
     LINEAGE_FILE,
     MOUNTS_DIR,
     PROCESS_DIR,
@@ -43,6 +43,8 @@ const NODE_ENTRIES: [&str; 19] = [
     "network-key",
     "network-key.new",
     "recycled",
+    "static-pods-of-directory",
+    "static-pods-of-directory.new",
     "static-pods-of-url",
     "static-pods-of-url.new",
     "terminations",
@@ -89,8 +91,8 @@ pub struct FileOptions {
     pub are_images_shared: bool,
 }
 
-pub fn plan(host: &Host, options: FileOptions) -> FilePlan {
-    let mounts = node_mounts(host);
+pub fn plan(host: &Host, options: FileOptions) -> anyhow::Result<FilePlan> {
+    let mounts = node_mounts(host)?;
     let foreign_mounts = mounts.remaining();
     let protected = protected_paths(host, &foreign_mounts);
     let mut planner = Planner { host, foreign_mounts, protected, plan: FilePlan { mounts, ..FilePlan::default() } };
@@ -110,7 +112,7 @@ pub fn plan(host: &Host, options: FileOptions) -> FilePlan {
     planner.delete([host.data_dir.join(STAMP_FILE)]);
     planner.configuration();
     planner.report_the_rest();
-    planner.plan
+    Ok(planner.plan)
 }
 
 fn has_real_kubelet(host: &Host) -> bool {
@@ -127,8 +129,8 @@ fn kubelet_entries(host: &Host) -> Vec<PathBuf> {
     }
 }
 
-fn node_mounts(host: &Host) -> Mounts {
-    let mut mounts = Mounts::default();
+fn node_mounts(host: &Host) -> anyhow::Result<Mounts> {
+    let mut mounts = Mounts::read()?;
     if host.is_node() {
         let dirs = host
             .pod_dirs()
@@ -140,7 +142,7 @@ fn node_mounts(host: &Host) -> Mounts {
             mounts.add_self_bind(&host.kubelet_dir);
         }
     }
-    mounts
+    Ok(mounts)
 }
 
 /// Paths that are kept wherever they are.

@@ -76,6 +76,14 @@ impl Wiring {
         logs: HostLogs,
     ) -> Result<Self, AgentError> {
         let machine = MachineInfo::detect(&state_dir(&config));
+        if machine.memory == 0 || machine.disk == 0 {
+            tracing::error!(
+                memory = machine.memory,
+                disk = machine.disk,
+                "failed to measure the node's capacity; check /proc/meminfo and the disk of dataDir, then restart"
+            );
+        }
+
         add_default_reservations(&mut config.kubelet, &config.roles, machine.memory, pid_capacity());
         let events = EventRecorder::new(config.name.clone(), Arc::clone(&client.outbox));
 
@@ -145,6 +153,7 @@ pub(super) async fn static_pod_sources(config: &HostConfig, pods: &dyn Pods) -> 
         directory: config.static_pod_path.clone(),
         url: config.static_pod_url.clone(),
         cache: state_dir(config).join("static-pods-of-url"),
+        directory_cache: state_dir(config).join("static-pods-of-directory"),
         node: config.name.clone(),
         existing: existing.into_iter().map(|pod| pod.spec.uid).collect(),
     })
