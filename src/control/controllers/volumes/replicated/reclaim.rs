@@ -34,7 +34,14 @@ pub(in crate::volumes) fn reclaim(view: &View, volume: &PersistentVolume) -> Rec
             // An orphaned pod may still use it, which only the group knows.
             let is_known =
                 record.group.is_some() || nodes.all(|node| report(node).is_some_and(|report| report.group.is_none()));
-            let is_attached = record.attachment.as_ref().is_some_and(|order| exists(&&order.node));
+
+            // Without any copy, as after a restore without the volumes' data, no group is left to release an attachment.
+            let has_nothing = |node: &String| {
+                report(node).is_some_and(|report| report.state == CopyState::Absent && !report.is_mounted)
+            };
+            let is_gone = record.nodes.keys().filter(exists).all(has_nothing);
+            let holders = record.attachment.iter().map(|order| &order.node);
+            let is_attached = holders.filter(exists).any(|holder| !(is_gone && has_nothing(holder)));
 
             if record.cluster_epoch == view.epoch() && is_known && !is_attached {
                 Reclaim::Order(DeleteOrder::Pending(view.epoch()).annotation(volume))

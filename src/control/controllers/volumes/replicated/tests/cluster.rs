@@ -347,6 +347,22 @@ fn a_ready_node_is_left_to_flush_and_detach_before_its_volume_is_deleted() {
 }
 
 #[test]
+fn an_attached_volume_without_any_copy_is_deleted_once_it_is_not_mounted() {
+    let mut fixture = Fixture::with_bound_claim();
+    let pod = fixture.add_pod("job", "n1");
+    fixture.report_group(1, held_by("n1", false));
+
+    fixture.set_reports(|_| CopyReport { is_mounted: true, ..CopyReport::default() });
+    fixture.cluster.remove(&pod);
+    fixture.cluster.remove(&Key::new(&CLAIMS, "x", "data"));
+    fixture.settle();
+    assert_eq!(fixture.cluster.names(&VOLUMES), ["pvc-c"]);
+
+    fixture.set_reports(|_| CopyReport::default());
+    assert!(fixture.cluster.names(&VOLUMES).is_empty());
+}
+
+#[test]
 fn a_malformed_record_is_reported_and_neither_replaced_nor_reclaimed() {
     let mut fixture = Fixture::with_bound_claim();
     let key = Fixture::volume_key();
