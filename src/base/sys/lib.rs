@@ -13,6 +13,7 @@ mod inotify;
 mod kernel;
 mod lease;
 mod memory;
+mod mount_table;
 mod mounts;
 mod nss;
 mod packet;
@@ -51,6 +52,7 @@ pub use kernel::has_syscall;
 pub use kernel::missing_syscalls;
 pub use lease::take_read_lease;
 pub use memory::unmap_binary_pages;
+pub use mount_table::Mount;
 pub use mounts::mounts_below;
 pub use mounts::{
     bind_fd, bind_file, clone_tree, detach, is_mount_point, is_shared_mount, make_private, make_shared,

@@ -1,5 +1,6 @@
 //! Mount helpers for the agent and supervisors.
 
+use crate::Mount;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use std::collections::HashSet;
 use std::ffi::CString;
@@ -19,14 +20,6 @@ fn context(operation: &str, path: &Path) -> impl FnOnce(nix::Error) -> io::Error
     }
 }
 
-fn unescape(field: &str) -> String {
-    if !field.contains('\\') {
-        return field.to_owned();
-    }
-    // mountinfo writes space, tab, newline and backslash in octal.
-    field.replace("\\040", " ").replace("\\011", "\t").replace("\\012", "\n").replace("\\134", "\\")
-}
-
 /// Resolves the symlinks in the existing part of `path`, to match mountinfo. The rest is kept as it is.
 pub fn canonicalize_existing(path: &Path) -> PathBuf {
     let existing = path.ancestors().find_map(|ancestor| Some((ancestor, fs::canonicalize(ancestor).ok()?)));
@@ -44,13 +37,9 @@ pub fn canonicalize_existing(path: &Path) -> PathBuf {
 /// All mount points at or below one of `paths` in this mount namespace, in the order they were made.
 fn mount_points_below(paths: &[&Path]) -> io::Result<Vec<PathBuf>> {
     let paths: Vec<PathBuf> = paths.iter().map(|path| canonicalize_existing(path)).collect();
-    let text = fs::read_to_string("/proc/self/mountinfo")?;
-    Ok(text
-        .lines()
-        .filter_map(|line| line.split(' ').nth(4))
-        .map(|field| PathBuf::from(unescape(field)))
-        .filter(|point| paths.iter().any(|path| point.starts_with(path)))
-        .collect())
+    let points = Mount::all()?.into_iter().map(|mount| mount.point);
+
+    Ok(points.filter(|point| paths.iter().any(|path| point.starts_with(path))).collect())
 }
 
 /// The mount points strictly below a directory.
@@ -80,13 +69,8 @@ pub fn is_mount_point(path: &Path) -> bool {
 /// Whether the topmost mount at exactly `path` has shared propagation.
 pub fn is_shared_mount(path: &Path) -> io::Result<bool> {
     let path = canonicalize_existing(path);
-    let text = fs::read_to_string("/proc/self/mountinfo")?;
-    let matches_path = |line: &&str| line.split(' ').nth(4).is_some_and(|field| Path::new(&unescape(field)) == path);
-    let last = text.lines().rfind(matches_path);
-    // The optional fields end at a single "-".
-    Ok(last.is_some_and(|line| {
-        line.split(' ').skip(6).take_while(|field| *field != "-").any(|field| field.starts_with("shared:"))
-    }))
+
+    Ok(Mount::all()?.iter().rfind(|mount| mount.point == path).is_some_and(|mount| mount.is_shared))
 }
 
 /// The pod and pin mounts of other agents on this host, recognized as sibling mounts with the same names as ours.

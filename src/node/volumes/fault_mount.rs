@@ -3,9 +3,9 @@
 //! A mount that a fault has broken ends as it does after a revocation: its pod fails, and the next one mounts the volume
 //! anew. The copies are not touched.
 
-use crate::mount_table::{Mount, read_table};
 use raftsman_api::replicated::MOUNTS_DIR;
 use raftsman_node_block_device::Volume;
+use raftsman_sys::Mount;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
@@ -22,7 +22,7 @@ pub struct FaultMount {
 
 /// The mounts of a pod, by volume name. It reads only the mount table, because the pod's other remote volumes may hang.
 pub fn of_pod(state_dir: &Path, pod_dir: &Path) -> io::Result<BTreeMap<String, FaultMount>> {
-    let table = read_table(Path::new("/proc/self"))?;
+    let table = Mount::all()?;
     let mounts_dir = state_dir.canonicalize()?.join(MOUNTS_DIR);
 
     Ok(find(&table, &mounts_dir, &pod_dir.canonicalize()?.join("remote")))
@@ -101,6 +101,7 @@ mod tests {
             root: "/".into(),
             point: point.into(),
             fs_type: "ext4".to_owned(),
+            ..Mount::default()
         };
         let table = [
             mount("7:1", "/mounts/pvc-a.1/mount"),

@@ -1,42 +1,16 @@
 //! Asks the kernel whether any process has a directory mounted. Unlike API objects, this evidence survives restores, forced
 //! deletions and restarts of the agent.
 
+use raftsman_sys::Mount;
 use std::collections::HashSet;
 use std::fs;
 use std::io;
-use std::path::{Path, PathBuf};
-
-/// A line of `/proc/PID/mountinfo`.
-pub(crate) struct Mount {
-    /// `MAJOR:MINOR` of the file system.
-    pub device: String,
-    /// The mounted directory, as a path within its file system.
-    pub root: PathBuf,
-    pub point: PathBuf,
-    pub fs_type: String,
-}
-
-fn unescape(field: &str) -> PathBuf {
-    field.replace("\\040", " ").replace("\\011", "\t").replace("\\012", "\n").replace("\\134", "\\").into()
-}
-
-pub(crate) fn read_table(process: &Path) -> io::Result<Vec<Mount>> {
-    let parse = |line: &str| {
-        let mut fields = line.split(' ').skip(2);
-        Some(Mount {
-            device: fields.next()?.to_owned(),
-            root: unescape(fields.next()?),
-            point: unescape(fields.next()?),
-            fs_type: fields.skip_while(|field| *field != "-").nth(1)?.to_owned(),
-        })
-    };
-    Ok(String::from_utf8_lossy(&fs::read(process.join("mountinfo"))?).lines().filter_map(parse).collect())
-}
+use std::path::Path;
 
 /// Whether `directory`, or anything in it, is mounted outside itself in any mount namespace. Blocks.
 pub(crate) fn is_mounted_elsewhere(directory: &Path) -> io::Result<bool> {
     let directory = fs::canonicalize(directory)?;
-    let own = read_table(Path::new("/proc/self"))?;
+    let own = Mount::all()?;
     let holders = own.iter().filter_map(|mount| Some((mount, directory.strip_prefix(&mount.point).ok()?)));
     // Of equally deep mounts `max_by_key` gives the last, which is the visible one.
     let holder = holders.max_by_key(|(mount, _)| mount.point.components().count());
@@ -56,7 +30,7 @@ pub(crate) fn is_mounted_elsewhere(directory: &Path) -> io::Result<bool> {
             continue;
         }
 
-        let Ok(table) = read_table(&process) else { continue };
+        let Ok(table) = Mount::of_process(&process) else { continue };
         if table.iter().any(exposes) {
             return Ok(true);
         }

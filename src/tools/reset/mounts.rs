@@ -1,6 +1,7 @@
 //! Unmounts what pods and the agent have mounted, and nothing of the administrator's.
 
-use raftsman_cli::machine::{Mount, mount_points, real_path, unmount_matching};
+use raftsman_cli::machine::{mount_points, real_path, unmount_matching};
+use raftsman_sys::Mount;
 use std::path::{Path, PathBuf};
 
 /// The mounts of a node.

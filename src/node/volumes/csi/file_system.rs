@@ -2,8 +2,8 @@
 
 use super::record::Record;
 use super::volume::sha256_hex;
-use crate::mount_table::{Mount, read_table};
 use raftsman_runtime::interface::FencedVolume;
+use raftsman_sys::Mount;
 use std::fs;
 use std::io;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
@@ -32,7 +32,7 @@ pub(super) fn resolve(target: &Path) -> io::Result<PathBuf> {
 /// Examines the file system at `target`. `users` are the volume's records, each with its pod's UID. Blocks.
 pub(super) fn inspect(target: &Path, users: &[(String, Record)]) -> io::Result<FileSystem> {
     let mount_point = resolve(target)?;
-    let table = read_table(Path::new("/proc/self"))?;
+    let table = Mount::all()?;
     let mount = match exclusive_mount(&table, &mount_point, users) {
         Ok(mount) => mount,
         Err(reason) => return Ok(FileSystem::Unsuitable(reason)),
@@ -51,7 +51,7 @@ pub(super) fn inspect(target: &Path, users: &[(String, Record)]) -> io::Result<F
 
 /// Whether the same file system is mounted at both paths. Accesses neither of them.
 pub(super) fn is_same(first: &Path, second: &Path) -> io::Result<bool> {
-    let table = read_table(Path::new("/proc/self"))?;
+    let table = Mount::all()?;
     let device = |path: PathBuf| table.iter().rfind(|mount| mount.point == path).map(|mount| mount.device.as_str());
     let first = device(resolve(first)?);
     let second = device(resolve(second)?);
@@ -108,7 +108,13 @@ mod tests {
     const TARGET: &str = "/k/pods/a/volumes/kubernetes.io~csi/pv/mount";
 
     fn mount(device: &str, root: &str, point: &str, fs_type: &str) -> Mount {
-        Mount { device: device.to_owned(), root: root.into(), point: point.into(), fs_type: fs_type.to_owned() }
+        Mount {
+            device: device.to_owned(),
+            root: root.into(),
+            point: point.into(),
+            fs_type: fs_type.to_owned(),
+            ..Mount::default()
+        }
     }
 
     #[test]

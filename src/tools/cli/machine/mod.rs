@@ -7,4 +7,4 @@ mod mounts;
 
 pub use cgroups::Cgroups;
 pub use local_cluster::{LocalClusterIdentity, NAMESPACE_DIR, PLAN_FILE, namespace_name};
-pub use mounts::{Mount, mount_points, real_path, unmount_below, unmount_matching};
+pub use mounts::{mount_points, real_path, unmount_below, unmount_matching};
