@@ -5,9 +5,9 @@
 PATH=$PATH:/usr/local/sbin:/usr/sbin:/sbin
 
 build_packages=(gcc g++ make mold clang libclang-dev libelf-dev zlib1g-dev pkg-config ca-certificates curl)
-run_packages=(curl python3 restic)
-test_packages=(curl openssl python3 bsdutils procps iproute2 nftables ethtool busybox-static util-linux e2fsprogs openssh-client)
-e2e_packages=(binutils docker-registry systemd chromium chromium-driver)
+run_packages=(curl python3 restic e2fsprogs)
+test_packages=(curl openssl python3 bsdutils procps iproute2 nftables ethtool busybox-static util-linux e2fsprogs openssh-client restic)
+e2e_packages=(binutils docker-registry systemd chromium chromium-driver jq)
 # Disks, links and clocks that can be broken.
 chaos_packages=(restic e2fsprogs util-linux iproute2 nftables ethtool libfaketime openssl perl-base)
 

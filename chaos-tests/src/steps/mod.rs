@@ -58,6 +58,7 @@ mod log_search;
 mod log_shipping;
 mod log_sinks;
 mod machine;
+mod manual;
 mod manual_join;
 mod mariadb_client;
 mod masters;
@@ -350,6 +351,8 @@ fn clusters() -> Vec<(&'static str, Step)> {
         ("backends: nodes switch backends under client traffic", backends::switching),
         ("local: up.sh --optimized upgrades every host, and no request fails", up_script::switches_builds),
         ("local: images are unpacked on first use, and load from standard input", local_images::load_and_first_use),
+        ("manual: the tutorial's database survives a machine, and is restored", manual::tutorial::keeps_a_database),
+        ("manual: a namespace moves from k3s, and back", manual::k3s::moves_a_namespace),
     ]
 }
 

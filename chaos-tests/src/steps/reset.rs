@@ -76,7 +76,7 @@ fn reset_node(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     // A zombie has no command line.
     let is_alive = |pid: &&i32| std::fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|line| !line.is_empty());
     ensure!(!pids.iter().any(|pid| is_alive(&pid)), "some of the processes {pids:?} remain");
-    ensure!(!mount_points().iter().any(|point| point.starts_with(&dir)), "mounts remain below {}", dir.display());
+    ensure!(!mount_points()?.iter().any(|point| point.starts_with(&dir)), "mounts remain below {}", dir.display());
     let files = files(c, "n1")?;
     ensure!(matches!(&files[..], [file] if file.ends_with("saved")), "not only the volume's data remains: {files:?}");
     ensure!(reset(c, "n1", "--yes")?.ok()?.contains("nothing was changed"), "a second reset found a host");

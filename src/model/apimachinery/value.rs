@@ -1,6 +1,6 @@
 //! Reads and writes JSON values by dotted field paths. Not for map keys, which may contain dots.
 //!
-//! `tests/field_paths.rs` checks the literal paths of all crates against the schema.
+//! `tests/field_paths` checks the literal paths of all crates against the schema.
 
 use serde_json::{Map, Value};
 
