@@ -3,8 +3,10 @@
 
 mod labels;
 mod selectors;
+mod table;
 mod terms;
 
 pub use labels::LabelIndex;
 pub use selectors::{NamespaceSelectors, SelectorIndex};
+pub use table::{Aggregate, EntriesFn, TableIndex};
 pub use terms::TermIndex;

@@ -3,119 +3,47 @@
 //! The View's own index is stored with each object, so an entry that a release adds is missing from all older objects.
 //! This one is built in memory when it is first queried, and then follows the table's history.
 
-use parking_lot::Mutex;
-use raftsman_state::{Key, Object, Resource, Table, View};
+use super::{Aggregate, EntriesFn, TableIndex};
+use raftsman_state::{Key, Object, Resource, View};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-/// The terms under which an object is found. They must depend on nothing but the object.
-type TermsFn = fn(&Object) -> Vec<String>;
-
-pub struct TermIndex {
-    resource: Resource,
-    terms_of: TermsFn,
-    entries: Mutex<Option<Entries>>,
-}
+pub struct TermIndex(TableIndex<KeysByTerm>);
 
 #[derive(Default)]
-struct Entries {
-    /// The table's newest revision that is included.
-    revision: u64,
-    keys: HashMap<String, BTreeSet<Key>>,
-    /// Only objects that have terms.
-    terms: HashMap<Key, Vec<String>>,
-}
+struct KeysByTerm(HashMap<String, BTreeSet<Key>>);
 
 impl TermIndex {
-    pub fn new(resource: &Resource, terms_of: TermsFn) -> Self {
-        Self { resource: resource.clone(), terms_of, entries: Mutex::default() }
+    /// `terms_of` returns the terms under which an object is found.
+    pub fn new(resource: &Resource, terms_of: EntriesFn<String>) -> Self {
+        Self(TableIndex::new(resource, terms_of))
     }
 
     /// The objects of this View that have the term, in key order. A View that lacks a change which another caller's had
     /// is scanned, so callers on different threads should not share an index.
     pub fn find<'a>(&self, view: &'a View, term: &str) -> Vec<&'a Arc<Object>> {
-        self.find_at_most(view, term, usize::MAX)
+        self.0.read(view, |all| all.0.get(term).into_iter().flatten().filter_map(|key| view.get(key)).collect())
     }
 
     /// Whether [`Self::find`] would return any object.
     pub fn contains(&self, view: &View, term: &str) -> bool {
-        !self.find_at_most(view, term, 1).is_empty()
-    }
-
-    fn find_at_most<'a>(&self, view: &'a View, term: &str, limit: usize) -> Vec<&'a Arc<Object>> {
-        let Some(table) = view.table(&self.resource) else { return Vec::new() };
-
-        let mut slot = self.entries.lock();
-        if slot.as_ref().is_some_and(|entries| view.revision() < entries.revision) {
-            drop(slot);
-            let has_term = |object: &&Arc<Object>| (self.terms_of)(object).iter().any(|own| own == term);
-            return table.list(None, None).filter(has_term).take(limit).collect();
-        }
-
-        // Taken out, so that a panic leaves no half-updated index. A restore may bring back objects of any revision.
-        let entries = match slot.take().filter(|entries| entries.revision >= view.epoch_start_revision()) {
-            Some(entries) => self.catch_up(entries, table),
-            None => self.build(table, None),
-        };
-        let keys = slot.insert(entries).keys.get(term).into_iter().flatten();
-
-        keys.filter_map(|key| view.get(key)).take(limit).collect()
-    }
-
-    /// Reads only the objects that are newer than `outdated`. An index that is seldom queried misses changes each time.
-    fn build(&self, table: &Table, mut outdated: Option<Entries>) -> Entries {
-        let mut entries = Entries { revision: table.newest_revision(), ..Entries::default() };
-        for object in table.list(None, None) {
-            let terms = match outdated.as_mut().filter(|outdated| object.revision <= outdated.revision) {
-                Some(outdated) => outdated.terms.remove(&object.key).unwrap_or_default(),
-                None => (self.terms_of)(object),
-            };
-            entries.insert(&object.key, terms);
-        }
-
-        entries
-    }
-
-    fn catch_up(&self, mut entries: Entries, table: &Table) -> Entries {
-        if !table.has_changed_after(entries.revision) {
-            return entries;
-        }
-        let Ok(changes) = table.changes_after(entries.revision) else {
-            return self.build(table, Some(entries));
-        };
-
-        let changed: BTreeSet<&Key> = changes.map(|change| change.key()).collect();
-        for key in changed {
-            entries.remove(key);
-            if let Some(object) = table.get(key.namespace(), key.name()) {
-                entries.insert(key, (self.terms_of)(object));
-            }
-        }
-
-        entries.revision = table.newest_revision();
-        entries
+        self.0.read(view, |all| all.0.contains_key(term))
     }
 }
 
-impl Entries {
-    fn insert(&mut self, key: &Key, terms: Vec<String>) {
-        if terms.is_empty() {
-            return;
-        }
+impl Aggregate for KeysByTerm {
+    type Entry = String;
 
-        for term in &terms {
-            self.keys.entry(term.clone()).or_default().insert(key.clone());
-        }
-        self.terms.insert(key.clone(), terms);
+    fn insert(&mut self, key: &Key, term: &String) {
+        self.0.entry(term.clone()).or_default().insert(key.clone());
     }
 
-    fn remove(&mut self, key: &Key) {
-        for term in self.terms.remove(key).into_iter().flatten() {
-            let Some(keys) = self.keys.get_mut(&term) else { continue };
-            keys.remove(key);
-            if keys.is_empty() {
-                self.keys.remove(&term);
-            }
+    fn remove(&mut self, key: &Key, term: &String) {
+        let Some(keys) = self.0.get_mut(term) else { return };
+
+        keys.remove(key);
+        if keys.is_empty() {
+            self.0.remove(term);
         }
     }
 }
