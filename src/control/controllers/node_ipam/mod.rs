@@ -2,20 +2,29 @@
 //!
 //! Mirrors Kubernetes' `pkg/controller/nodeipam/ipam/range_allocator.go`.
 
+mod taken;
+
 use crate::NodeSummary;
 use crate::simulation::is_simulated;
 use ipnet::IpNet;
+use raftsman_reconciler::index::{TableIndex, TermIndex};
 use raftsman_reconciler::objects::{self, NODES};
 use raftsman_reconciler::{Action, Controller, Now, Plan, TypeMeta, WorkKey};
 use raftsman_state::Key;
 use raftsman_state::{Change, Object, Resource, View};
-use std::collections::HashSet;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use taken::TakenRanges;
+
+const WAITING: &str = "waiting";
 
 /// Assigns `spec.podCIDRs`.
 pub struct NodeIpam {
     /// One CIDR, or one per IP family.
     ranges: Vec<ClusterCidr>,
+    /// The nodes that lack a CIDR, by [`WAITING`].
+    waiting: TermIndex,
+    taken: TableIndex<TakenRanges>,
 }
 
 struct ClusterCidr {
@@ -32,6 +41,17 @@ fn all_nodes() -> WorkKey {
 /// Pods of simulated nodes have no addresses.
 fn needs_cidr(node: &Object) -> bool {
     !is_simulated(node) && NodeSummary::of(node).lacks_pod_cidr
+}
+
+fn waiting_terms(node: &Object) -> Vec<String> {
+    if needs_cidr(node) && !node.meta.deleting { vec![WAITING.to_owned()] } else { Vec::new() }
+}
+
+/// Each once, although `podCIDRs` repeats `podCIDR`.
+fn pod_cidrs(node: &Object) -> Vec<IpNet> {
+    let cidrs: BTreeSet<IpNet> = NodeSummary::of(node).pod_cidrs.iter().copied().collect();
+
+    cidrs.into_iter().collect()
 }
 
 impl Controller for NodeIpam {
@@ -55,17 +75,31 @@ impl Controller for NodeIpam {
     }
 
     fn plan(&self, view: &View, _key: &WorkKey, _now: &Now) -> Plan {
-        let mut plan = Plan::none();
-        let pending: Vec<_> = view.list(&NODES, None).filter(|node| needs_cidr(node) && !node.meta.deleting).collect();
-        if pending.is_empty() {
-            return plan;
+        let waiting = self.waiting.find(view, WAITING);
+        if waiting.is_empty() {
+            return Plan::none();
         }
 
-        let taken: HashSet<IpNet> =
-            view.list(&NODES, None).flat_map(|node| &NodeSummary::of(node).pod_cidrs).copied().collect();
-        let mut free: Vec<_> = self.ranges.iter().map(|range| (range, range.free_subnets(&taken))).collect();
+        self.taken.read(view, |taken| self.assign(&waiting, taken))
+    }
+}
 
-        for object in pending {
+impl NodeIpam {
+    /// Takes each cluster CIDR with the prefix length of a node's subnet.
+    pub fn new(ranges: &[(IpNet, u8)]) -> Self {
+        Self {
+            ranges: ranges.iter().map(|(cluster, prefix)| ClusterCidr { cluster: *cluster, prefix: *prefix }).collect(),
+            waiting: TermIndex::new(&NODES, waiting_terms),
+            taken: TableIndex::new(&NODES, pod_cidrs),
+        }
+    }
+
+    fn assign(&self, waiting: &[&Arc<Object>], taken: &TakenRanges) -> Plan {
+        let mut plan = Plan::none();
+        let mut free: Vec<_> =
+            self.ranges.iter().map(|range| (range, taken.free_subnets(range.cluster, range.prefix))).collect();
+
+        for object in waiting {
             // A node gets a subnet of every cluster CIDR, or none.
             let subnets: Result<Vec<String>, &ClusterCidr> = free
                 .iter_mut()
@@ -90,66 +124,11 @@ impl Controller for NodeIpam {
     }
 }
 
-impl NodeIpam {
-    /// Takes each cluster CIDR with the prefix length of a node's subnet.
-    pub fn new(ranges: &[(IpNet, u8)]) -> Self {
-        Self {
-            ranges: ranges.iter().map(|(cluster, prefix)| ClusterCidr { cluster: *cluster, prefix: *prefix }).collect(),
-        }
-    }
-}
-
-impl ClusterCidr {
-    /// The subnets that overlap nothing in `taken`, in order. Manually assigned CIDRs may have other sizes; a wider one
-    /// is skipped in one step, however many subnets it contains.
-    fn free_subnets(&self, taken: &HashSet<IpNet>) -> impl Iterator<Item = IpNet> {
-        let other_sizes: Vec<&IpNet> = taken.iter().filter(|range| range.prefix_len() != self.prefix).collect();
-        let fits = self.prefix >= self.cluster.prefix_len();
-        let mut next = fits.then(|| to_u128(self.cluster.network()));
-        let last = to_u128(self.cluster.broadcast());
-
-        std::iter::from_fn(move || {
-            loop {
-                let start = next.filter(|start| *start <= last)?;
-                let subnet = IpNet::new(from_u128(start, self.cluster.network()), self.prefix).ok()?;
-
-                let covering_end = other_sizes
-                    .iter()
-                    .filter(|range| range.contains(&subnet))
-                    .map(|range| to_u128(range.broadcast()))
-                    .max();
-                next = covering_end.unwrap_or_else(|| to_u128(subnet.broadcast())).checked_add(1);
-
-                if covering_end.is_none()
-                    && !taken.contains(&subnet)
-                    && !other_sizes.iter().any(|range| subnet.contains(*range))
-                {
-                    return Some(subnet);
-                }
-            }
-        })
-    }
-}
-
-fn to_u128(address: IpAddr) -> u128 {
-    match address {
-        IpAddr::V4(address) => u32::from(address).into(),
-        IpAddr::V6(address) => address.into(),
-    }
-}
-
-/// Converts a number to an address of the same IP family as `family`.
-fn from_u128(to_u128: u128, family: IpAddr) -> IpAddr {
-    match (family, u32::try_from(to_u128)) {
-        (IpAddr::V4(_), Ok(to_u128)) => Ipv4Addr::from(to_u128).into(),
-        _ => Ipv6Addr::from(to_u128).into(),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use k8s_openapi::api::core::v1::Node;
+    use proptest::prelude::*;
     use raftsman_reconciler::testing::{Cluster, was_decoded};
     use serde_json::{Value, json};
 
@@ -230,5 +209,57 @@ mod tests {
         let now = cluster.now();
         assert_eq!(ipam.plan(&cluster.view(), &all_nodes(), &now).to_string(), "assign nodes b 10.244.1.0/24\n");
         assert!(!was_decoded::<Node>(&other));
+    }
+
+    /// The assignments that a comparison of every subnet with every node gives.
+    fn assignments_by_scan(view: &View, cluster_cidr: IpNet) -> Vec<(Key, Vec<String>)> {
+        let taken: Vec<&IpNet> = view.list(&NODES, None).flat_map(|node| &NodeSummary::of(node).pod_cidrs).collect();
+        let is_free = |subnet: &IpNet| !taken.iter().any(|cidr| cidr.contains(subnet) || subnet.contains(*cidr));
+
+        let waiting = view.list(&NODES, None).filter(|node| needs_cidr(node));
+        let free = cluster_cidr.subnets(24).unwrap().filter(is_free);
+        waiting.zip(free).map(|(node, subnet)| (node.key.clone(), vec![subnet.to_string()])).collect()
+    }
+
+    fn assignments(plan: &Plan) -> Vec<(Key, Vec<String>)> {
+        let assignments = plan.actions().filter_map(|action| match action {
+            Action::AssignPodCidr { node, cidrs, .. } => Some((node.clone(), cidrs.clone())),
+            _ => None,
+        });
+        assignments.collect()
+    }
+
+    proptest! {
+        /// Manual CIDRs overlap, have other sizes and host bits, and lie outside the cluster's. Plans also see older
+        /// Views, a compacted history and a new leader.
+        #[test]
+        fn assignments_match_a_scan(steps in prop::collection::vec((0..12_usize, 0..8_usize, 6..18_u8, 0..4_usize), 1..80)) {
+            let cluster_cidr: IpNet = "10.244.8.0/21".parse().unwrap();
+            let mut cluster = Cluster::default();
+            let mut ipam = NodeIpam::new(&[(cluster_cidr, 24)]);
+            let mut views = Vec::new();
+
+            for (operation, number, subnet, variant) in steps {
+                views.push(cluster.view());
+                let name = number.to_string();
+
+                match operation {
+                    0 | 1 => cluster.remove(&Key::new(&NODES, "", &name)),
+                    2 | 3 => drop(cluster.put(node(&name, None))),
+                    4 | 5 => {
+                        let cidr = format!("10.244.{subnet}.{}", ["0/24", "7/24", "128/25", "0/23"][variant]);
+                        cluster.put(node(&name, Some(&cidr)));
+                    }
+                    6 => cluster.compact(&NODES),
+                    7 if variant == 0 => ipam = NodeIpam::new(&[(cluster_cidr, 24)]),
+                    8 => drop(cluster.step(&ipam, &all_nodes())),
+                    _ => {
+                        let view = &views[(views.len() - 1).saturating_sub(variant / 2 * 3)];
+                        let plan = ipam.plan(view, &all_nodes(), &cluster.now());
+                        prop_assert_eq!(assignments(&plan), assignments_by_scan(view, cluster_cidr));
+                    }
+                }
+            }
+        }
     }
 }
