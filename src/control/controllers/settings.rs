@@ -132,22 +132,16 @@ pub fn all(settings: Settings) -> Vec<Arc<dyn Controller>> {
             heartbeats: settings.heartbeats.clone(),
             fencing_deadline: settings.fencing_deadline,
         }),
-        Arc::new(ReplicatedVolumeController {
-            machines: Machines {
-                heartbeats: settings.heartbeats.clone(),
-                configured_grace_period: settings.node_grace_period,
-            },
-            fencing_mode: settings.fencing_mode,
+        Arc::new(ReplicatedVolumeController::new(
+            Machines { heartbeats: settings.heartbeats.clone(), configured_grace_period: settings.node_grace_period },
+            settings.fencing_mode,
             creates_class,
-        }),
+        )),
         Arc::new(AttributesClassProtection::default()),
         Arc::new(EphemeralVolumeController),
         Arc::new(OrphanedPodController),
         Arc::new(ResourceClaimController),
-        Arc::new(LoadBalancerController {
-            config: settings.load_balancer,
-            node_ports: settings.node_ports.0..=settings.node_ports.1,
-        }),
+        Arc::new(LoadBalancerController::new(settings.load_balancer, settings.node_ports.0..=settings.node_ports.1)),
         Arc::new(IngressClassController),
         Arc::new(endpoints),
         Arc::new(slices),

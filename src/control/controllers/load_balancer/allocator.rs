@@ -1,24 +1,25 @@
 //! Chooses a Service's load balancer IPs from the pools.
 
 use super::error::AllocationError;
+use super::index::Indexes;
 use super::sharing;
-use k8s_openapi::api::core::v1::{Node, Service};
+use k8s_openapi::api::core::v1::Service;
 use raftsman_api::load_balancer::{ADDRESSES_ANNOTATION, POOL_ANNOTATION, RESERVATIONS, Reservation};
 use raftsman_config::{AddressPool, AddressRange, LoadBalancerConfig};
 use raftsman_reconciler::WorkKey;
-use raftsman_reconciler::objects::{self, NODES};
+use raftsman_reconciler::objects;
 use raftsman_state::Key;
-use raftsman_state::{Object, Resource, Table, View};
-use std::collections::HashSet;
+use raftsman_state::{Resource, Table, View};
 use std::fmt;
 use std::net::IpAddr;
 
 /// Allowance for shared addresses that are between two reservations.
-const HANDOVER_ALLOWANCE: u128 = 64;
+const HANDOVER_ALLOWANCE: usize = 64;
 
 /// Allocates IPs for one Service.
 pub(super) struct Allocator<'a> {
     pub view: &'a View,
+    pub indexes: &'a Indexes,
     pub config: &'a LoadBalancerConfig,
     /// The Service.
     pub key: &'a WorkKey,
@@ -84,7 +85,7 @@ impl Allocator<'_> {
     fn check(&self, service: &Service, ip: IpAddr) -> Result<(), AllocationError> {
         match self.holder(ip) {
             Some(_) if self.is_own(ip) => Ok(()),
-            holder => sharing::check(self.view, service, ip, holder.as_ref()),
+            holder => sharing::check(self.view, &self.indexes.services, service, ip, holder.as_ref()),
         }
     }
 
@@ -161,7 +162,7 @@ impl Allocator<'_> {
             });
         }
 
-        let shared = sharing::addresses(self.view, service)
+        let shared = sharing::addresses(self.view, &self.indexes.services, service)
             .into_iter()
             .find(|ip| in_pool(*ip) && self.check(service, *ip).is_ok());
         shared.or_else(|| self.find_free(service, &ranges)).ok_or_else(|| AllocationError::Exhausted {
@@ -172,36 +173,21 @@ impl Allocator<'_> {
 
     /// A free IP, the same one if the Service is recreated. The search is bounded by the number of IPs in use.
     fn find_free(&self, service: &Service, ranges: &[&AddressRange]) -> Option<IpAddr> {
-        let nodes: HashSet<IpAddr> =
-            self.view.list(&NODES, None).flat_map(|node| node_addresses(node)).copied().collect();
         let reserved = self.view.table(&Resource::from(RESERVATIONS)).map_or(0, Table::len);
-        let attempts =
-            u128::try_from(nodes.len().saturating_add(reserved)).ok()?.saturating_add(HANDOVER_ALLOWANCE + 1);
+        let attempts = reserved.saturating_add(HANDOVER_ALLOWANCE + 1);
 
         // Services with one sharing key that are planned at the same time choose the same address.
         let start =
             u128::from(objects::hash(&[self.key.namespace(), sharing::key(service).unwrap_or(self.key.name())]));
         ranges.iter().find_map(|range| {
             let size = range.size();
-            let offsets = (0..attempts.min(size)).map(|step| (start % size + step) % size);
-            offsets
-                .filter_map(|offset| range.nth(offset))
-                .find(|ip| !nodes.contains(ip) && !self.is_foreign(*ip) && self.check(service, *ip).is_ok())
+            let addresses = (0..size).map_while(|step| range.nth((start % size + step) % size));
+            addresses
+                .filter(|ip| !self.indexes.is_node_address(self.view, *ip))
+                .take(attempts)
+                .find(|ip| !self.is_foreign(*ip) && self.check(service, *ip).is_ok())
         })
     }
-}
-
-/// Kept with each Node, because every allocation avoids the addresses of all.
-struct NodeAddresses(Vec<IpAddr>);
-
-fn node_addresses(object: &Object) -> &[IpAddr] {
-    let read = || {
-        let node = objects::decode::<Node>(object).unwrap_or_default();
-        let all = node.status.iter().flat_map(|status| status.addresses.iter().flatten());
-        all.filter_map(|address| address.address.parse().ok()).collect()
-    };
-
-    &object.summary(|_| NodeAddresses(read())).0
 }
 
 /// The IPs and the pool that a Service requests.

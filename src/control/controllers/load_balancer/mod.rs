@@ -5,16 +5,18 @@
 
 mod allocator;
 mod error;
+mod index;
 mod node_addresses;
 mod sharing;
 #[cfg(test)]
 mod tests;
 
 use allocator::{Allocation, Allocator};
+use index::{Indexes, ServiceIndex, Term};
 use k8s_openapi::api::core::v1::Service;
 use raftsman_api::load_balancer::{self, RESERVATIONS};
 use raftsman_config::LoadBalancerConfig;
-use raftsman_reconciler::objects::{self, ENDPOINT_SLICES, SERVICES};
+use raftsman_reconciler::objects::{self, ENDPOINT_SLICES, NAMESPACES, SERVICES};
 use raftsman_reconciler::subject::Subject;
 use raftsman_reconciler::{Action, Controller, Now, Plan, TypeMeta, WorkKey};
 use raftsman_state::{Change, Object, Resource, View};
@@ -26,11 +28,48 @@ use std::sync::Arc;
 
 pub struct LoadBalancerController {
     /// The address pools.
-    pub config: LoadBalancerConfig,
-    pub node_ports: RangeInclusive<u16>,
+    config: LoadBalancerConfig,
+    node_ports: RangeInclusive<u16>,
+    /// For `affected_keys`, which runs on another thread than the planner.
+    services: ServiceIndex,
+    indexes: Indexes,
 }
 
-/// What a search among all Services asks of each. Built once per revision, so that a search decodes only its matches.
+impl LoadBalancerController {
+    pub fn new(config: LoadBalancerConfig, node_ports: RangeInclusive<u16>) -> Self {
+        Self { config, node_ports, services: ServiceIndex::default(), indexes: Indexes::default() }
+    }
+
+    fn affected_by_service(&self, change: &Change, view: &View) -> Vec<WorkKey> {
+        let key = change.key();
+        let mut keys = BTreeSet::new();
+        if !change.deleted && is_managed(&change.object) {
+            keys.insert(key.clone());
+        }
+
+        // Its ports or sharing key may affect what the others can share.
+        if change.previous.iter().chain([&change.object]).any(|object| has_sharing_key(object)) {
+            keys.extend(self.services.keys(view, Term::SharesIn(key.namespace())));
+        }
+        for port in node_addresses::changed_ports(change) {
+            keys.extend(self.services.keys(view, Term::HasPort(port)));
+        }
+
+        keys.into_iter().collect()
+    }
+
+    /// A Service that shared the IP now reserves it; otherwise a waiting Service may get it.
+    fn affected_by_release(&self, address: &str, view: &View) -> Vec<WorkKey> {
+        let mut keys = self.services.keys(view, Term::Waiting);
+        if let Ok(ip) = address.parse() {
+            keys.extend(self.services.keys(view, Term::SharesAddress(ip)));
+        }
+
+        keys
+    }
+}
+
+/// What is asked of every Service. Built once per revision, so that only those of type LoadBalancer are decoded again.
 #[derive(Default)]
 struct ServiceSummary {
     is_managed: bool,
@@ -60,7 +99,7 @@ fn is_managed(object: &Object) -> bool {
     !object.meta.deleting && ServiceSummary::of(object).is_managed
 }
 
-fn managed_service(object: &Arc<Object>) -> Option<Arc<Service>> {
+fn managed_service(object: &Object) -> Option<Arc<Service>> {
     is_managed(object).then(|| objects::decode(object)).flatten()
 }
 
@@ -83,35 +122,26 @@ impl Controller for LoadBalancerController {
         *resource == *SERVICES || resource.as_str() == RESERVATIONS || node_addresses::watches(resource)
     }
 
+    fn may_block(&self) -> bool {
+        true
+    }
+
     fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let key = change.key();
-        if node_addresses::affects_all(change, view) {
-            return self.all_keys(view);
-        }
-        if key.resource == *ENDPOINT_SLICES {
-            return Vec::from_iter(node_addresses::slice_owner(change, view));
-        }
 
         if key.resource == *SERVICES {
-            let mut keys = if !change.deleted && is_managed(&change.object) { vec![key.clone()] } else { Vec::new() };
-            if change.previous.iter().chain([&change.object]).any(|object| has_sharing_key(object)) {
-                // Its ports or sharing key may affect what the others can share.
-                let others = view.list(&SERVICES, Some(key.namespace())).filter(|object| has_sharing_key(object));
-                keys.extend(others.map(|object| object.key.clone()).filter(|other| other != key));
-            }
-            return keys;
+            self.affected_by_service(change, view)
+        } else if key.resource == *ENDPOINT_SLICES {
+            Vec::from_iter(node_addresses::slice_owner(change, view))
+        } else if key.resource == *NAMESPACES {
+            node_addresses::affected_by_namespace(change, view)
+        } else if change.deleted && key.resource.as_str() == RESERVATIONS {
+            self.affected_by_release(key.name(), view)
+        } else if node_addresses::affects_all(change, view) {
+            self.services.keys(view, Term::Managed)
+        } else {
+            Vec::new()
         }
-        if change.deleted && key.resource == Resource::from(RESERVATIONS) {
-            // A Service that shared the IP now reserves it; otherwise a waiting Service may get it.
-            let is_waiting = |object: &&Arc<Object>| {
-                managed_service(object).is_some_and(|service| {
-                    let current_ips = status_ips(&service);
-                    current_ips.is_empty() || (has_sharing_key(object) && current_ips.contains(&key.name()))
-                })
-            };
-            return view.list(&SERVICES, None).filter(is_waiting).map(|object| object.key.clone()).collect();
-        }
-        Vec::new()
     }
 
     fn all_keys(&self, view: &View) -> Vec<WorkKey> {
@@ -125,11 +155,11 @@ impl Controller for LoadBalancerController {
             return plan;
         };
         if node_addresses::is_enabled(view) || node_addresses::serves(&service) {
-            return node_addresses::plan(view, &object, &service, &self.node_ports, now);
+            return node_addresses::plan(view, &self.indexes, &object, &service, &self.node_ports, now);
         }
 
         let subject = Subject { object: object.clone(), type_meta: TypeMeta::SERVICE };
-        let allocator = Allocator { view, config: &self.config, key };
+        let allocator = Allocator { view, indexes: &self.indexes, config: &self.config, key };
         let current_ips = status_ips(&service);
         let Allocation { assigned, errors } = allocator.allocate(&service, &current_ips);
         if !errors.is_empty() {

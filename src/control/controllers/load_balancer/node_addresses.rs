@@ -3,7 +3,8 @@
 //! The Service's status lists the addresses, and nodes forward only the Service's ports on them. A condition repeats the
 //! list, which tells this controller's status from another's.
 
-use super::{ServiceSummary, managed_service, status_ips};
+use super::index::{Indexes, Term};
+use super::{ServiceSummary, is_managed, managed_service, status_ips};
 use crate::NodeSummary;
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
@@ -11,13 +12,14 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use raftsman_api::backend::{BACKEND, Backend, SETTINGS_RESOURCE};
 use raftsman_api::load_balancer::{ADDRESSES_ANNOTATION, EXCLUDED_LABEL, POOL_ANNOTATION, UNRESPONSIVE_NODES};
 use raftsman_api::tenant;
+use raftsman_apimachinery::selector::Selector;
 use raftsman_apimachinery::time::format_seconds;
 use raftsman_reconciler::objects::{self, ENDPOINT_SLICES, NAMESPACES, NODES, SERVICES};
 use raftsman_reconciler::subject::Subject;
 use raftsman_reconciler::{Action, Now, Plan, TypeMeta};
 use raftsman_state::{Change, Key, Object, Resource, View};
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -56,22 +58,39 @@ pub(super) fn watches(resource: &Resource) -> bool {
         || [SETTINGS_RESOURCE, UNRESPONSIVE_NODES].contains(&resource.as_str())
 }
 
-/// Whether the change can alter the addresses of any LoadBalancer Service.
+/// Whether a change of a Node or of the settings can alter the addresses of every LoadBalancer Service.
 pub(super) fn affects_all(change: &Change, view: &View) -> bool {
     let resource = &change.key().resource;
     let previous = change.previous.as_ref().filter(|_| !change.deleted);
 
     let is_relevant = if *resource == *NODES {
         previous.is_none_or(|previous| offer(previous) != offer(&change.object))
-    } else if *resource == *NAMESPACES {
-        previous.is_some_and(|previous| previous.meta.label(tenant::LABEL) != change.object.meta.label(tenant::LABEL))
-    } else if *resource == *SERVICES {
-        previous.and_then(|previous| held_ports(previous)) != held_ports(&change.object)
     } else {
         resource.as_str() == UNRESPONSIVE_NODES
     };
 
     resource.as_str() == SETTINGS_RESOURCE || (is_relevant && is_enabled(view))
+}
+
+/// The LoadBalancer Services of a namespace that becomes a tenant's, or ceases to be one.
+pub(super) fn affected_by_namespace(change: &Change, view: &View) -> Vec<Key> {
+    let previous = change.previous.as_ref().filter(|_| !change.deleted);
+    let is_relevant =
+        previous.is_some_and(|previous| previous.meta.label(tenant::LABEL) != change.object.meta.label(tenant::LABEL));
+    if !is_relevant || !is_enabled(view) {
+        return Vec::new();
+    }
+
+    let services = view.list(&SERVICES, Some(change.key().name()));
+    services.filter(|object| is_managed(object)).map(|object| object.key.clone()).collect()
+}
+
+/// The ports that a Service has taken or given up on the nodes' addresses.
+pub(super) fn changed_ports(change: &Change) -> Vec<&String> {
+    let before = change.previous.as_deref().and_then(held_ports);
+    let after = held_ports(&change.object).filter(|_| !change.deleted);
+
+    if before == after { Vec::new() } else { before.into_iter().chain(after).flatten().collect() }
 }
 
 /// The LoadBalancer Service of a changed EndpointSlice.
@@ -120,6 +139,7 @@ fn offer(node: &Object) -> Option<Offer<'_>> {
 /// Updates the Service's addresses, or withdraws them if the setting is off.
 pub(super) fn plan(
     view: &View,
+    indexes: &Indexes,
     object: &Arc<Object>,
     service: &Service,
     node_ports: &RangeInclusive<u16>,
@@ -133,7 +153,7 @@ pub(super) fn plan(
 
     let is_claimed = service.metadata.finalizers.iter().flatten().any(|name| name == CLOUD_FINALIZER);
     let spec = service.spec.as_ref().filter(|_| is_enabled(view) && !is_claimed);
-    let chosen = match spec.map(|spec| choose(view, &object.key, service, spec, node_ports)) {
+    let chosen = match spec.map(|spec| choose(view, indexes, &object.key, service, spec, node_ports)) {
         Some(Ok(addresses)) => Some(addresses),
         Some(Err(refusal)) => {
             let subject = Subject { object: object.clone(), type_meta: TypeMeta::SERVICE };
@@ -167,6 +187,7 @@ pub(super) fn plan(
 
 fn choose(
     view: &View,
+    indexes: &Indexes,
     key: &Key,
     service: &Service,
     spec: &ServiceSpec,
@@ -184,24 +205,31 @@ fn choose(
     }
 
     let ports = ports(service);
-    if let Some(port) = taken_port(view, key, service, &ports) {
+    if let Some(port) = taken_port(view, indexes, key, service, &ports) {
         return Err(Refusal::PortTaken(port));
     }
 
-    let unresponsive = Resource::from(UNRESPONSIVE_NODES);
-    let mut nodes = view
-        .list(&NODES, None)
-        .filter_map(|node| Some((node.key.name(), offer(node)?)))
-        .filter(|(name, _)| view.get(&Key::new(&unresponsive, "", name)).is_none())
-        .filter(|(_, offer)| !offer.used_ports.split(',').any(|port| ports.contains(port)))
-        .peekable();
+    let mut nodes = view.list(&NODES, None).filter_map(|node| usable_offer(view, node, &ports)).peekable();
     nodes.peek().ok_or(Refusal::NoNode)?;
 
-    let local = (spec.external_traffic_policy.as_deref() == Some("Local")).then(|| endpoint_nodes(view, key));
-    let has_family = |ip: &&IpAddr| spec.ip_families.iter().flatten().any(|family| (family == "IPv4") == ip.is_ipv4());
+    let serving: Vec<Offer<'_>> = if spec.external_traffic_policy.as_deref() == Some("Local") {
+        let local = endpoint_nodes(view, indexes, key).into_iter();
+        let local = local.filter_map(|name| view.get(&Key::new(&NODES, "", &name)));
+        local.filter_map(|node| usable_offer(view, node, &ports)).take(MAX_NODES).collect()
+    } else {
+        nodes.take(MAX_NODES).collect()
+    };
 
-    let serving = nodes.filter(|(name, _)| local.as_ref().is_none_or(|local| local.contains(*name))).take(MAX_NODES);
-    Ok(serving.flat_map(|(_, offer)| offer.addresses).filter(has_family).map(IpAddr::to_string).collect())
+    let has_family = |ip: &&IpAddr| spec.ip_families.iter().flatten().any(|family| (family == "IPv4") == ip.is_ipv4());
+    Ok(serving.iter().flat_map(|offer| offer.addresses).filter(has_family).map(IpAddr::to_string).collect())
+}
+
+/// The offer of a node that responds and has the ports free.
+fn usable_offer<'a>(view: &View, node: &'a Object, ports: &BTreeSet<String>) -> Option<Offer<'a>> {
+    let offer = offer(node)?;
+    let is_unresponsive = view.get(&Key::new(&Resource::from(UNRESPONSIVE_NODES), "", node.key.name())).is_some();
+
+    (!is_unresponsive && !offer.used_ports.split(',').any(|port| ports.contains(port))).then_some(offer)
 }
 
 /// A port that another Service has, or may get at any time, as its NodePort.
@@ -222,25 +250,32 @@ fn needs_pool(service: &Service, spec: &ServiceSpec) -> bool {
 }
 
 /// A port stays with the Service that has it. Of two that have it, the older keeps it.
-fn taken_port(view: &View, key: &Key, service: &Service, ports: &BTreeSet<String>) -> Option<String> {
+fn taken_port(
+    view: &View,
+    indexes: &Indexes,
+    key: &Key,
+    service: &Service,
+    ports: &BTreeSet<String>,
+) -> Option<String> {
     let rank = |service: &Service| {
         let metadata = &service.metadata;
         (!serves(service), metadata.creation_timestamp.as_ref().map(|time| time.0), metadata.uid.clone())
     };
 
-    view.list(&SERVICES, None).filter(|other| other.key != *key).find_map(|other| {
-        let port = held_ports(other)?.intersection(ports).next()?;
-        let holder = objects::decode::<Service>(other)?;
-        (rank(&holder) < rank(service)).then(|| port.clone())
-    })
+    let is_taken = |port: &&String| {
+        let others = indexes.services.find(view, Term::HoldsPort(port)).into_iter().filter(|other| other.key != *key);
+        others.filter_map(|other| objects::decode::<Service>(other)).any(|holder| rank(&holder) < rank(service))
+    };
+
+    ports.iter().find(is_taken).cloned()
 }
 
 /// The nodes with an endpoint that serves, even if it is terminating.
-fn endpoint_nodes(view: &View, service: &Key) -> BTreeSet<String> {
+fn endpoint_nodes(view: &View, indexes: &Indexes, service: &Key) -> BTreeSet<String> {
     let mut nodes = BTreeSet::new();
 
-    let slices = view.list(&ENDPOINT_SLICES, Some(service.namespace()));
-    for slice in slices.filter(|slice| slice.meta.label(SERVICE_NAME_LABEL) == Some(service.name())) {
+    let labels = BTreeMap::from([(SERVICE_NAME_LABEL.to_owned(), service.name().to_owned())]);
+    for slice in indexes.slices.select(view, service.namespace(), &Selector::from_map(&labels)) {
         let Some(slice) = objects::decode::<EndpointSlice>(slice) else { continue };
 
         for endpoint in slice.endpoints.iter().flatten() {

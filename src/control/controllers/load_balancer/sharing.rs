@@ -4,7 +4,8 @@
 //! status.
 
 use super::error::{AllocationError, SharingConflict};
-use super::{has_sharing_key, managed_service, status_ips};
+use super::index::{ServiceIndex, Term};
+use super::{managed_service, status_ips};
 use k8s_openapi::api::core::v1::Service;
 use raftsman_api::load_balancer::{Reservation, sharing_key};
 use raftsman_reconciler::objects::{self, SERVICES};
@@ -18,21 +19,19 @@ pub(super) fn key(service: &Service) -> Option<&str> {
     sharing_key(|name| service.metadata.annotations.as_ref()?.get(name).map(String::as_str))
 }
 
-/// The managed Services that have a sharing key, of one namespace or of all.
-fn with_sharing_key(view: &View, namespace: Option<&str>) -> impl Iterator<Item = Arc<Service>> {
-    view.list(&SERVICES, namespace).filter(|object| has_sharing_key(object)).filter_map(managed_service)
-}
-
 /// The addresses of the Services that have the same key.
-pub(super) fn addresses(view: &View, service: &Service) -> Vec<IpAddr> {
+pub(super) fn addresses(view: &View, services: &ServiceIndex, service: &Service) -> Vec<IpAddr> {
     let Some(own_key) = key(service) else { return Vec::new() };
-    let peers = with_sharing_key(view, service.metadata.namespace.as_deref());
+    let namespace = service.metadata.namespace.as_deref().unwrap_or_default();
+
+    let peers = services.find(view, Term::SharesIn(namespace)).into_iter().filter_map(|peer| managed_service(peer));
     peers.filter(|peer| key(peer) == Some(own_key)).flat_map(|peer| parsed_status_ips(&peer)).collect()
 }
 
 /// Checks that `service` may use an IP that is reserved by `holder`, another Service, or is unreserved.
 pub(super) fn check(
     view: &View,
+    services: &ServiceIndex,
     service: &Service,
     ip: IpAddr,
     holder: Option<&Reservation>,
@@ -49,8 +48,10 @@ pub(super) fn check(
     let holder_service = holder.map(holder_service).transpose()?;
 
     // Between two reservations, the address still belongs to those that shared it, in whichever namespace they are.
-    let sharers = with_sharing_key(view, holder.map(|reservation| reservation.namespace.as_str()));
-    let sharers = sharers.filter(|other| parsed_status_ips(other).contains(&ip));
+    let sharers = services.find(view, Term::SharesAddress(ip)).into_iter();
+    let sharers = sharers
+        .filter(|other| holder.is_none_or(|reservation| reservation.namespace == other.key.namespace()))
+        .filter_map(|other| managed_service(other));
 
     // Of two that conflict on an address that both use, the older one stays.
     let uses_it = parsed_status_ips(service).contains(&ip);
@@ -98,7 +99,7 @@ fn ports(service: &Service) -> impl Iterator<Item = (&str, i32)> {
     ports.map(|port| (port.protocol.as_deref().unwrap_or("TCP"), port.port))
 }
 
-fn parsed_status_ips(service: &Service) -> Vec<IpAddr> {
+pub(super) fn parsed_status_ips(service: &Service) -> Vec<IpAddr> {
     status_ips(service).into_iter().filter_map(|ip| ip.parse().ok()).collect()
 }
 

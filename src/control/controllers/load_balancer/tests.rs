@@ -1,12 +1,11 @@
 use super::*;
+use proptest::prelude::*;
+use raftsman_reconciler::objects::NODES;
 use raftsman_reconciler::testing::Cluster;
 use raftsman_state::{Body, Key, Meta, Op, Txn};
 
 fn controller(pools: &str) -> LoadBalancerController {
-    LoadBalancerController {
-        node_ports: 30000..=32767,
-        config: serde_json::from_str(&format!("{{\"pools\": {pools}}}")).unwrap(),
-    }
+    LoadBalancerController::new(serde_json::from_str(&format!("{{\"pools\": {pools}}}")).unwrap(), 30000..=32767)
 }
 
 fn service(cluster: &mut Cluster, name: &str, annotations: Value, spec: Value) -> Key {
@@ -18,12 +17,15 @@ fn service(cluster: &mut Cluster, name: &str, annotations: Value, spec: Value) -
     cluster.put(object).key.clone()
 }
 
+fn record(cluster: &mut Cluster, resource: &str, name: &str, json: &str) {
+    let key = Key::new(&Resource::from(resource), "", name);
+    let op = Op::Put { key, meta: Arc::<Meta>::default(), body: Body::plain(json.to_owned()) };
+    cluster.state.apply(1, &Txn { ops: vec![op], ..Txn::default() });
+}
+
 /// Reserves an IP, as the write path does on a status update.
 fn reserve(cluster: &mut Cluster, ip: &str, name: &str) {
-    let key = Key::new(&Resource::from(RESERVATIONS), "", ip);
-    let body = Body::plain(json!({ "namespace": "x", "service": name }).to_string());
-    let op = Op::Put { key, meta: Arc::new(Meta::default()), body };
-    cluster.state.apply(1, &Txn { ops: vec![op], ..Txn::default() });
+    record(cluster, RESERVATIONS, ip, &json!({ "namespace": "x", "service": name }).to_string());
 }
 
 /// Runs one plan; returns the Service's IPs and the plan as text.
@@ -50,11 +52,6 @@ fn step(cluster: &mut Cluster, controller: &LoadBalancerController, key: &Key) -
 fn node_addresses_are_used_only_where_they_take_nothing_away() {
     let mut cluster = Cluster::default();
     let controller = controller("[]");
-    let record = |cluster: &mut Cluster, resource: &str, name: &str, json: &str| {
-        let key = Key::new(&Resource::from(resource), "", name);
-        let op = Op::Put { key, meta: Arc::default(), body: Body::plain(json.to_owned()) };
-        cluster.state.apply(1, &Txn { ops: vec![op], ..Txn::default() });
-    };
 
     let mut namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "x"}});
     cluster.put(namespace.clone());
@@ -256,4 +253,158 @@ fn an_address_is_shared_only_by_consent_and_without_conflicts() {
     assert!(pool.affected_keys(&change, &view).contains(&udp));
     assert!(step(&mut cluster, &pool, &udp).0.is_empty());
     assert_eq!(step(&mut cluster, &pool, &tcp).0, ["192.0.2.1"]);
+}
+
+fn put_node(cluster: &mut Cluster, number: usize, host_ports: &str) {
+    cluster.put(json!({
+        "apiVersion": "v1", "kind": "Node",
+        "metadata": {"name": format!("n{number}"), "annotations": {"raftsman.io/host-ports": host_ports}},
+        "status": {
+            "addresses": [{"type": "InternalIP", "address": format!("192.0.2.{number}")}],
+            "conditions": [{"type": "Ready", "status": "True"}],
+        },
+    }));
+}
+
+/// Creates a Service, or changes its spec and keeps its status.
+fn put_service(cluster: &mut Cluster, key: &Key, annotations: Value, spec: Value) {
+    let status = cluster.view().get(key).map(|_| cluster.json(key)["status"].clone());
+    service(cluster, key.name(), annotations, spec);
+
+    if let Some(status) = status {
+        cluster.edit(key, |service| service["status"] = status);
+    }
+}
+
+fn put_namespace(cluster: &mut Cluster, labels: Value) {
+    cluster.put(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "x", "labels": labels}}));
+}
+
+/// Frees the IPs that their holders no longer list, as the write path does.
+fn release_unlisted(cluster: &mut Cluster) {
+    let view = cluster.view();
+
+    for object in view.list(&Resource::from(RESERVATIONS), None) {
+        let reservation: load_balancer::Reservation = serde_json::from_slice(&object.json()).unwrap();
+        let holder = objects::get::<Service>(&view, &Key::new(&SERVICES, "x", &reservation.service));
+        if holder.is_none_or(|(_, holder)| !status_ips(&holder).contains(&object.key.name())) {
+            cluster.remove(&object.key);
+        }
+    }
+}
+
+fn affected_since(view: &View, controller: &LoadBalancerController, revision: u64) -> BTreeSet<Key> {
+    let watched = view.tables().filter(|(resource, _)| controller.watches(resource));
+    let changes = watched.flat_map(|(_, table)| table.changes_after(revision).unwrap());
+
+    changes.flat_map(|change| controller.affected_keys(change, view)).collect()
+}
+
+fn cluster_that_serves_on_nodes() -> Cluster {
+    let mut cluster = Cluster::default();
+    put_namespace(&mut cluster, json!({}));
+    put_node(&mut cluster, 1, "TCP/22");
+    record(&mut cluster, "raftsman/network", "backend", r#"{"name":"vxlan","nodeLoadBalancer":true}"#);
+
+    cluster
+}
+
+#[test]
+fn a_port_that_is_taken_on_the_nodes_affects_only_the_services_that_have_it() {
+    let mut cluster = cluster_that_serves_on_nodes();
+    let controller = controller("[]");
+    let [first, second, _] = [("a", 80), ("b", 80), ("c", 81)]
+        .map(|(name, number)| service(&mut cluster, name, json!({}), port("TCP", number)));
+
+    let revision = cluster.view().revision();
+    cluster.step(&controller, &first);
+
+    assert_eq!(affected_since(&cluster.view(), &controller, revision), [first, second].into());
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
+
+    /// Plans also see older Views, a compacted history and a new leader.
+    #[test]
+    fn allocations_match_a_rebuild_and_are_exclusive(
+        steps in prop::collection::vec((0..14_usize, 0..6_usize, 0..3_u16), 20..80),
+    ) {
+        const POOLS: &str = r#"["192.0.2.1-192.0.2.3"]"#;
+        let mut cluster = Cluster::default();
+        let mut pool = controller(POOLS);
+        let mut views = Vec::new();
+
+        for (operation, number, variant) in steps {
+            views.push(cluster.view());
+            let key = Key::new(&SERVICES, "x", &number.to_string());
+
+            match operation {
+                0..=2 => {
+                    let annotations = if number < 4 { sharing(&(number / 2).to_string()) } else { json!({}) };
+                    put_service(&mut cluster, &key, annotations, port("TCP", 80 + variant));
+                }
+                3 => cluster.remove(&key),
+                4 => put_node(&mut cluster, number, "TCP/22"),
+                5 => cluster.remove(&Key::new(&NODES, "", &format!("n{number}"))),
+                6 => cluster.compact(if number % 2 == 0 { &SERVICES } else { &NODES }),
+                7 if variant == 0 => pool = controller(POOLS),
+                _ if cluster.view().get(&key).is_some() => drop(step(&mut cluster, &pool, &key)),
+                _ => {}
+            }
+            release_unlisted(&mut cluster);
+
+            let now = cluster.now();
+            let view = cluster.view();
+            for view in [&view, &views[views.len() / 2]] {
+                prop_assert_eq!(pool.plan(view, &key, &now), controller(POOLS).plan(view, &key, &now));
+            }
+
+            let services: Vec<_> = view.list(&SERVICES, None).filter_map(|object| managed_service(object)).collect();
+            for (index, service) in services.iter().enumerate().filter(|(_, service)| !status_ips(service).is_empty()) {
+                for other in services[..index].iter().filter(|other| status_ips(other) == status_ips(service)) {
+                    prop_assert!(sharing::key(service).is_some() && sharing::key(service) == sharing::key(other));
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn following_changes_leaves_no_service_on_the_nodes_to_a_resync(
+        steps in prop::collection::vec((0..8_usize, 0..4_usize, 0..3_u16), 10..40),
+    ) {
+        let mut cluster = cluster_that_serves_on_nodes();
+        let following = controller("[]");
+
+        for (operation, number, variant) in steps {
+            let mut revision = cluster.view().revision();
+            let key = Key::new(&SERVICES, "x", &number.to_string());
+
+            match operation {
+                0..=3 => put_service(&mut cluster, &key, json!({}), port("TCP", 80 + variant)),
+                4 => cluster.remove(&key),
+                5 => put_node(&mut cluster, number, &format!("TCP/{}", 79 + variant)),
+                6 => cluster.remove(&Key::new(&NODES, "", &format!("n{number}"))),
+                _ if variant == 0 => put_namespace(&mut cluster, json!({"raftsman.io/tenant": "true"})),
+                _ => put_namespace(&mut cluster, json!({})),
+            }
+
+            while revision < cluster.view().revision() {
+                let view = cluster.view();
+                for key in affected_since(&view, &following, revision) {
+                    let plan = following.plan(&cluster.view(), &key, &cluster.now());
+                    for action in plan.actions().filter(|action| !matches!(action, Action::Event(_))) {
+                        cluster.execute(action).unwrap();
+                    }
+                }
+                revision = view.revision();
+            }
+
+            let rebuilt = controller("[]");
+            for key in rebuilt.all_keys(&cluster.view()) {
+                let plan = rebuilt.plan(&cluster.view(), &key, &cluster.now());
+                prop_assert!(plan.actions().all(|action| matches!(action, Action::Event(_))), "{}", plan);
+            }
+        }
+    }
 }

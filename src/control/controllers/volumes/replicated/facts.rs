@@ -1,6 +1,6 @@
 //! What the planner needs to know about one volume, read from the view.
 
-use super::placement::{Nodes, read_nodes};
+use super::placement::Nodes;
 use super::{Claim, ReplicatedVolumeController};
 use crate::fencing;
 use crate::volumes::{full_name, uses_claim};
@@ -26,7 +26,9 @@ pub(super) struct Facts<'a> {
     pub size: u64,
     /// The largest size for which the claim has been charged. Copies may have taken the space for it.
     pub allocated: u64,
-    pub nodes: Nodes<'a>,
+    pub nodes: &'a dyn Nodes,
+    /// The nodes that list a copy of this name as an orphan.
+    pub orphan_nodes: Vec<String>,
     /// Only those of this cluster epoch.
     pub reports: Reports,
     /// The oldest first.
@@ -70,21 +72,24 @@ impl<'a> Facts<'a> {
         let mut reports = CopyReport::all(volume);
         reports.retain(|node, report| report.cluster_epoch == view.epoch() && record.nodes.contains_key(node));
 
-        let nodes = read_nodes(view);
+        let name = volume.metadata.name.clone().unwrap_or_default();
+        let orphan_nodes = controller.orphans.find(view, &name);
+
         let users = if record.is_restoring {
-            restore_user(record, &nodes).into_iter().collect()
+            restore_user(record, view).into_iter().collect()
         } else {
             claim.map(|claim| users(controller, view, claim)).unwrap_or_default()
         };
 
         let holder = record.attachment.as_ref().map(|order| order.node.as_str());
         Self {
-            name: volume.metadata.name.clone().unwrap_or_default(),
+            name,
             cluster_epoch: view.epoch(),
             now: now.time.as_second(),
             size: size_for(storage_bytes(requests).max(capacity).unwrap_or(0)),
             allocated: storage_bytes(allocated).map_or(0, size_for),
-            nodes,
+            nodes: view,
+            orphan_nodes: orphan_nodes.into_iter().map(|node| node.key.name().to_owned()).collect(),
             reports,
             users,
             holder_silence: holder.map_or(Silence::Brief, |node| silence(controller, view, node, now)),
@@ -93,13 +98,13 @@ impl<'a> Facts<'a> {
     }
 
     pub fn is_ready(&self, node: &str) -> bool {
-        self.nodes.get(node).is_some_and(|node| node.is_ready)
+        self.nodes.node(node).is_some_and(|node| node.is_ready)
     }
 }
 
 /// A restore stays on the node that has the volume for as long as that is ready.
-fn restore_user(record: &Record, nodes: &Nodes<'_>) -> Option<User> {
-    let is_ready = |node: &&String| nodes.get(node.as_str()).is_some_and(|node| node.is_ready);
+fn restore_user(record: &Record, nodes: &dyn Nodes) -> Option<User> {
+    let is_ready = |node: &&String| nodes.node(node).is_some_and(|node| node.is_ready);
     let holder = record.attachment.as_ref().map(|order| &order.node).filter(is_ready);
     let voters = record.group.iter().flat_map(|group| group.voters()).map(|voter| &voter.node);
     let node = holder.or_else(|| voters.filter(is_ready).max())?;

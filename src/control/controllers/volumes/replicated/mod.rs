@@ -25,6 +25,7 @@ use raftsman_api::replicated::{
 use raftsman_api::volumes::{DeleteOrder, POD_CLAIM_INDEX, VOLUME_CLAIM_INDEX, VOLUME_NODE_INDEX, is_bound_to};
 use raftsman_apimachinery::quantity::Quantity;
 use raftsman_config::FencingMode;
+use raftsman_reconciler::index::TermIndex;
 use raftsman_reconciler::objects::{self, CLAIMS, NODES, PODS, STORAGE_CLASSES, VOLUMES};
 use raftsman_reconciler::{Action, Controller, Now, Plan, TypeMeta, WorkKey, pods};
 use raftsman_state::{Change, Key, Object, Resource, View, level};
@@ -39,10 +40,12 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 const SCRUB_RECHECK_INTERVAL: Duration = Duration::from_secs(3600);
 
 pub struct ReplicatedVolumeController {
-    pub machines: Machines,
-    pub fencing_mode: FencingMode,
+    machines: Machines,
+    fencing_mode: FencingMode,
     /// Whether the cluster has built-in storage classes.
-    pub creates_class: bool,
+    creates_class: bool,
+    /// Nodes, by [`orphaned_volumes`].
+    orphans: TermIndex,
 }
 
 type Claim = (Arc<Object>, Arc<PersistentVolumeClaim>);
@@ -54,6 +57,11 @@ fn class_key() -> Key {
 fn is_replicated(volume: &Object) -> bool {
     volume.key.resource == *VOLUMES
         && objects::decode::<PersistentVolume>(volume).is_some_and(|typed| group_name(&typed).is_some())
+}
+
+/// The names of the volumes whose copies a node lists as orphans.
+fn orphaned_volumes(node: &Object) -> Vec<String> {
+    NodeSummary::of(node).replicated_storage.iter().flat_map(|storage| storage.orphans.keys()).cloned().collect()
 }
 
 /// Whether no replicated volume of the pod is attached to its node, or may yet be. Its lease has then ended for good.
@@ -90,9 +98,8 @@ impl Controller for ReplicatedVolumeController {
         } else if key.resource == *VOLUMES {
             view.get(key).into_iter().collect()
         } else if key.resource == *NODES {
-            let orphans =
-                NodeSummary::of(&change.object).replicated_storage.iter().flat_map(|storage| storage.orphans.keys());
-            let orphans = orphans.filter_map(|name| view.get(&Key::new(&VOLUMES, "", name)));
+            let orphans = orphaned_volumes(&change.object).into_iter();
+            let orphans = orphans.filter_map(|name| view.get(&Key::new(&VOLUMES, "", &name)));
             view.by_index(VOLUME_NODE_INDEX, key.name()).chain(orphans).collect()
         } else {
             return vec![class_key()];
@@ -136,6 +143,10 @@ fn built_in_class() -> Value {
 }
 
 impl ReplicatedVolumeController {
+    pub fn new(machines: Machines, fencing_mode: FencingMode, creates_class: bool) -> Self {
+        Self { machines, fencing_mode, creates_class, orphans: TermIndex::new(&NODES, orphaned_volumes) }
+    }
+
     fn plan_volume(&self, plan: &mut Plan, view: &View, object: &Object, volume: &PersistentVolume, now: &Now) {
         // Its nodes are deleting the copies, which is nothing to heal.
         if DeleteOrder::from_volume(volume).is_some() {

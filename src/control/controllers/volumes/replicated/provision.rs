@@ -1,6 +1,6 @@
 //! Creates the PersistentVolume of a claim. Its record then has the nodes create the copies.
 
-use super::placement::{choose, explain, read_nodes};
+use super::placement::{Nodes, choose, explain};
 use super::quantity;
 use crate::volumes::claim::volume_key;
 use crate::volumes::provision;
@@ -77,14 +77,13 @@ pub(in crate::volumes) fn create(
     }
 
     let name = provision::name(object);
-    let nodes = read_nodes(view);
     let selected =
-        selected.filter(|node| nodes.get(*node).is_some_and(|node| node.obstacle(Demand::copy(size)).is_none()));
+        selected.filter(|node| view.node(node).is_some_and(|node| node.obstacle(Demand::copy(size)).is_none()));
 
     let mut chosen: Vec<&str> = selected.into_iter().collect();
     while chosen.len() < COPIES {
-        let Some(node) = choose(&nodes, &name, size, &chosen, |_| true) else {
-            return Err(ProvisionError::TooFewNodes { found: chosen.len(), reasons: explain(&nodes, size, &chosen) });
+        let Some(node) = choose(view, &name, size, &chosen, |_| true) else {
+            return Err(ProvisionError::TooFewNodes { found: chosen.len(), reasons: explain(view, size, &chosen) });
         };
         chosen.push(node);
     }

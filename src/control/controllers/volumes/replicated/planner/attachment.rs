@@ -85,8 +85,7 @@ impl<'a> Planner<'a> {
         let mut reports =
             group.voters().filter(|voter| self.is_current(voter)).filter_map(|voter| self.report(&voter.node));
 
-        !self.facts.nodes.contains_key(node)
-            || reports.any(|report| report.unreachable.iter().any(|other| other == node))
+        !self.facts.nodes.has_node(node) || reports.any(|report| report.unreachable.iter().any(|other| other == node))
     }
 
     /// Whether the holder has no pod left, and reaches the masters but not the other copies.

@@ -56,7 +56,7 @@ impl Planner<'_> {
 
         if is_gone {
             Condition::Gone
-        } else if is_overdue || !self.facts.nodes.contains_key(voter.node.as_str()) {
+        } else if is_overdue || !self.facts.nodes.has_node(voter.node.as_str()) {
             Condition::Overdue
         } else if placement.is_healthy && self.member_report(voter).is_some() {
             Condition::Healthy
@@ -69,7 +69,7 @@ impl Planner<'_> {
         let node = &voter.node;
 
         match self.report(node).map(|report| &report.state) {
-            _ if !self.facts.nodes.contains_key(node.as_str()) => format!("node {node} was deleted"),
+            _ if !self.facts.nodes.has_node(node.as_str()) => format!("node {node} was deleted"),
             _ if !self.facts.is_ready(node) => format!("node {node} is not ready"),
             None => format!("node {node} has not reported its copy"),
             Some(CopyState::Stopped(reason)) => format!("the copy on {node} has stopped: {reason}"),

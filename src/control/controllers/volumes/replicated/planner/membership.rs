@@ -101,12 +101,12 @@ impl Planner<'_> {
         });
 
         let facts = self.facts;
-        placed.cloned().or_else(|| choose(&facts.nodes, &facts.name, group.size, &staying, is_fit).map(str::to_owned))
+        placed.cloned().or_else(|| choose(facts.nodes, &facts.name, group.size, &staying, is_fit).map(str::to_owned))
     }
 
     /// Why a copy cannot be built on this node, if so. It completes "node NAME ...".
     pub(super) fn obstacle(&self, name: &str, size: u64) -> Option<String> {
-        let Some(node) = self.facts.nodes.get(name) else { return Some("is not in the cluster".to_owned()) };
+        let Some(node) = self.facts.nodes.node(name) else { return Some("is not in the cluster".to_owned()) };
         if self.record.refusals.contains_key(name) {
             return Some("has just failed to create one".to_owned());
         }
@@ -134,18 +134,18 @@ impl Planner<'_> {
             None => self.record.nodes.keys().map(String::as_str).collect(),
         };
 
-        self.notes.push(format!("no node can take another copy: {}", explain(&self.facts.nodes, size, &taken)));
+        self.notes.push(format!("no node can take another copy: {}", explain(self.facts.nodes, size, &taken)));
     }
 
     /// The voter that is missed least, also by the spread over zones once `newcomer` has a copy. Never the holder.
     fn worst_voter<'g>(&self, group: &'g Group, newcomer: Option<&str>) -> Option<&'g Member> {
-        let zone = |node: &str| self.facts.nodes.get(node).and_then(|node| node.zone);
+        let zone = |node: &str| self.facts.nodes.node(node).and_then(|node| node.zone);
         let nodes = || group.voters().map(|voter| voter.node.as_str()).chain(newcomer);
         let holder = self.record.attachment.as_ref().map(|order| &order.node);
 
         group.voters().filter(|voter| Some(&voter.node) != holder).max_by_key(|voter| {
             let neighbors = nodes().filter(|node| zone(node) == zone(&voter.node)).count();
-            let is_cordoned = self.facts.nodes.get(voter.node.as_str()).is_none_or(|node| !node.is_settled);
+            let is_cordoned = self.facts.nodes.node(voter.node.as_str()).is_none_or(|node| !node.is_settled);
 
             (self.condition(voter), neighbors, is_cordoned, voter.id)
         })
@@ -161,7 +161,7 @@ impl Planner<'_> {
         let is_member = |node: &str| group.members.iter().any(|member| member.node == node);
         self.record.nodes.retain(|node, _| {
             let is_empty = facts.reports.get(node).is_some_and(|report| report.state == CopyState::Absent);
-            is_member(node) || (facts.nodes.contains_key(node.as_str()) && !is_empty)
+            is_member(node) || (facts.nodes.has_node(node.as_str()) && !is_empty)
         });
 
         let mut others = self.record.nodes.keys().filter(|node| !is_member(node) && facts.is_ready(node));

@@ -125,16 +125,14 @@ impl<'a> Planner<'a> {
 
     /// For a new volume, and for one that adopts orphans.
     fn learn_lineage(&mut self) {
-        for (name, node) in &self.facts.nodes {
-            if node.storage.is_some_and(|storage| storage.orphans.contains_key(&self.facts.name)) {
-                self.record.nodes.entry((*name).to_owned()).or_default();
-            }
+        for node in &self.facts.orphan_nodes {
+            self.record.nodes.entry(node.clone()).or_default();
         }
 
         // An adoption does not wait for lost nodes, because the volume may need a recovery from its last copy.
         let facts = self.facts;
         let is_new = self.record.is_new;
-        let is_awaited = |node: &str| if is_new { facts.nodes.contains_key(node) } else { facts.is_ready(node) };
+        let is_awaited = |node: &str| if is_new { facts.nodes.has_node(node) } else { facts.is_ready(node) };
         let have_reported = self.record.nodes.keys().all(|node| !is_awaited(node) || facts.reports.contains_key(node));
         if self.record.lineage.is_some() || !have_reported || (is_new && self.outdated_node().is_some()) {
             return;
@@ -169,7 +167,7 @@ impl<'a> Planner<'a> {
             self.healthy_copies() == 0 && group.voters().any(|voter| self.condition(voter) >= Condition::Overdue)
         };
 
-        self.facts.nodes.contains_key(node)
+        self.facts.nodes.has_node(node)
             && self.record.group.as_ref().is_none_or(|group| is_member(group) || may_have_moved(group))
     }
 
@@ -181,8 +179,7 @@ impl<'a> Planner<'a> {
 
         // A false report must not outlast its Node.
         let record = &mut self.record;
-        let known =
-            record.group.take().filter(|_| record.nodes.keys().all(|node| facts.nodes.contains_key(node.as_str())));
+        let known = record.group.take().filter(|_| record.nodes.keys().all(|node| facts.nodes.has_node(node.as_str())));
 
         record.is_unformatted &= !own.iter().any(|report| report.is_mounted);
         record.group = own.iter().filter_map(|report| report.group.clone()).chain(known).max_by_key(Group::version);
@@ -218,7 +215,7 @@ impl<'a> Planner<'a> {
         let facts = self.facts;
         let is_outdated = |storage: &NodeStorage| storage.cluster_epoch != facts.cluster_epoch;
 
-        facts.nodes.iter().find(|(_, node)| node.storage.is_some_and(is_outdated)).map(|(name, _)| *name)
+        facts.nodes.all().find(|(_, node)| node.storage.is_some_and(is_outdated)).map(|(name, _)| name)
     }
 
     fn found_group(&mut self) -> Option<Task> {
@@ -229,7 +226,7 @@ impl<'a> Planner<'a> {
         let facts = self.facts;
         let is_absent = |node: &str| match facts.reports.get(node) {
             Some(report) => report.state == CopyState::Absent,
-            None => !facts.nodes.contains_key(node),
+            None => !facts.nodes.has_node(node),
         };
         let unfit: Vec<String> = self
             .record
@@ -243,7 +240,7 @@ impl<'a> Planner<'a> {
         while self.record.nodes.len() < COPIES {
             let others: Vec<&str> = self.record.nodes.keys().map(String::as_str).collect();
             let spare =
-                choose(&facts.nodes, &facts.name, facts.size, &others, |node| !self.record.refusals.contains_key(node));
+                choose(facts.nodes, &facts.name, facts.size, &others, |node| !self.record.refusals.contains_key(node));
             let Some(spare) = spare else {
                 self.note_lack_of_nodes(facts.size);
                 return None;
@@ -303,7 +300,7 @@ impl<'a> Planner<'a> {
             }
         } else {
             let obstacle = |voter: &Member| {
-                Some((voter.node.clone(), self.facts.nodes.get(voter.node.as_str())?.obstacle(growth)?))
+                Some((voter.node.clone(), self.facts.nodes.node(voter.node.as_str())?.obstacle(growth)?))
             };
             if let Some((node, obstacle)) = group.voters().find_map(obstacle) {
                 self.notes.push(format!("it cannot grow, because node {node} {obstacle}"));

@@ -46,10 +46,10 @@ impl Fixture {
         fixture
     }
 
-    fn controller(&self) -> ReplicatedVolumeController {
+    pub fn controller(&self) -> ReplicatedVolumeController {
         let machines = Machines { heartbeats: self.heartbeats.clone(), configured_grace_period: None };
 
-        ReplicatedVolumeController { machines, fencing_mode: FencingMode::Auto, creates_class: true }
+        ReplicatedVolumeController::new(machines, FencingMode::Auto, true)
     }
 
     /// Plans the volume once. Returns the actions as text.

@@ -1,3 +1,4 @@
 mod cluster;
 mod fixture;
+mod growth;
 mod model;

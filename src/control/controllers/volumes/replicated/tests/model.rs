@@ -2,7 +2,7 @@
 //! disks, changes of the leader, and restores of the masters. The model checks only what the real group checks.
 
 use crate::volumes::replicated::facts::{Facts, Silence, User};
-use crate::volumes::replicated::placement::NodeFacts;
+use crate::volumes::replicated::placement::{NodeFacts, Nodes};
 use crate::volumes::replicated::planner::plan;
 use raftsman_api::replicated::*;
 use raftsman_util::splitmix::SplitMix64;
@@ -120,13 +120,17 @@ impl World {
         };
         let is_holder_down = record.attachment.as_ref().is_some_and(|order| self.nodes[order.node.as_str()].is_down);
 
+        let nodes = BTreeMap::from(NODES.map(node_facts));
+        let has_orphan = |(_, storage): &(&&str, &NodeStorage)| storage.orphans.contains_key(VOLUME);
+
         let facts = Facts {
             name: VOLUME.to_owned(),
             cluster_epoch: self.cluster_epoch,
             now: self.now,
             size: SIZE,
             allocated: 0,
-            nodes: NODES.map(node_facts).into(),
+            nodes: &nodes,
+            orphan_nodes: storage.iter().filter(has_orphan).map(|(node, _)| (*node).to_owned()).collect(),
             reports: reports.clone().into_iter().filter(is_valid).collect(),
             users: user.iter().cloned().collect(),
             holder_silence: if is_holder_down && has_probed { Silence::Lost } else { Silence::Brief },
@@ -395,5 +399,15 @@ fn a_volume_keeps_its_data_and_heals_whatever_the_masters_miss_or_forget() {
         world.move_pod(node);
         (0..CALM_ROUNDS).for_each(|_| world.calm_round());
         world.check_converged();
+    }
+}
+
+impl Nodes for BTreeMap<&str, NodeFacts<'_>> {
+    fn node(&self, name: &str) -> Option<NodeFacts<'_>> {
+        self.get(name).copied()
+    }
+
+    fn all(&self) -> Box<dyn Iterator<Item = (&str, NodeFacts<'_>)> + '_> {
+        Box::new(self.iter().map(|(name, facts)| (*name, *facts)))
     }
 }
