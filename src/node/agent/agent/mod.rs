@@ -86,7 +86,7 @@ impl Agent {
         cache.write().set_static_pods(static_pods.pods());
 
         let stored = Cache::open(state.join("desired"))?.with_cipher(Arc::new(SecretCipher::open(&config)));
-        let desired = DesiredState::new(stored, Arc::clone(&cache), event_tx.clone());
+        let desired = DesiredState::new(&config.name, stored, Arc::clone(&cache), event_tx.clone());
         let pod_file_protection = protect_pod_files(desired.cipher(), Arc::clone(&deps.pods));
         let key_migration = move_keys(desired.cipher(), config.clone());
         let fencing = FencingService::new(&config.name);

@@ -8,10 +8,11 @@ use parking_lot::RwLock;
 use raftsman_api::load_balancer::ANNOUNCER_ANNOTATION;
 use raftsman_api::nat::private_network;
 use raftsman_network::interface::{ConnectionEvent, NetworkError, SharedAddresses, TcpConnection};
-use raftsman_node_objects::cache::{Announcers, ObjectCache, UnresponsiveNodes, internal_ips, ready_agent_address};
+use raftsman_node_objects::cache::{ObjectCache, UnresponsiveNodes, internal_ips, ready_agent_address};
 use raftsman_proto::v1::witness_client::WitnessClient;
 use raftsman_proto::v1::{ConnectionChange, ConnectionChanges};
 use raftsman_util::task::SpawnBoxed;
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,8 +52,8 @@ pub struct ConnSyncSender {
     pub cache: Arc<RwLock<ObjectCache>>,
     /// Provides the tracked connections.
     pub addresses: Arc<dyn SharedAddresses>,
-    /// The node that announces each address.
-    pub announcers: watch::Receiver<Announcers>,
+    /// The addresses that this node announces.
+    pub announced: watch::Receiver<BTreeSet<IpAddr>>,
     /// Nodes whose hosts do not respond.
     pub unresponsive: watch::Receiver<UnresponsiveNodes>,
 }
@@ -75,16 +76,12 @@ impl ConnSyncSender {
         tokio::join!(self.replicate(), self.reset_unresponsive());
     }
 
-    fn own_addresses(&self, announcers: &Announcers) -> Vec<IpAddr> {
-        announcers.iter().filter(|(_, node)| **node == self.node).map(|(address, _)| *address).collect()
-    }
-
     async fn replicate(&self) {
-        let mut announcers = self.announcers.clone();
+        let mut announced = self.announced.clone();
         loop {
-            let own_addresses = self.own_addresses(&announcers.borrow_and_update());
+            let own_addresses = Vec::from_iter(announced.borrow_and_update().iter().copied());
             let result = async { tokio::time::sleep(self.replicate_to_peer(&own_addresses).await).await };
-            let changed = async { announcers.wait_for(|all| self.own_addresses(all) != own_addresses).await.is_ok() };
+            let changed = async { announced.wait_for(|own| !own.iter().eq(&own_addresses)).await.is_ok() };
             tokio::select! {
                 () = result, if !own_addresses.is_empty() => {}
                 is_open = changed => if !is_open { return },
@@ -141,7 +138,7 @@ impl ConnSyncSender {
             let lost = self.pod_ranges(current.difference(&previous).filter(|name| **name != self.node));
             previous = current;
 
-            let own_addresses = self.own_addresses(&self.announcers.borrow());
+            let own_addresses = Vec::from_iter(self.announced.borrow().iter().copied());
             if own_addresses.is_empty() || lost.is_empty() {
                 continue;
             }

@@ -83,7 +83,7 @@ async fn announcer_resets_connections_to_unresponsive_node() {
     let silent = watch::Sender::new(UnresponsiveNodes::new());
     let connections = [(1, "10.244.1.5"), (2, "10.244.2.5"), (3, "192.0.2.2"), (4, "10.244.3.5")];
     *network.tracked_connections.lock() = connections.map(|(port, to)| (client(port), to.parse().unwrap())).into();
-    let announcers = watch::Sender::new([(client(1).server.ip(), "n1".to_owned())].into());
+    let announced = watch::Sender::new([client(1).server.ip()].into());
 
     let dir = tempfile::tempdir().unwrap();
     TestPki::new().write(dir.path());
@@ -92,7 +92,7 @@ async fn announcer_resets_connections_to_unresponsive_node() {
         identity: Identity::load(dir.path()).unwrap(),
         cache: Arc::new(RwLock::new(cache_with_nodes(&["True"; 3]))),
         addresses: network.clone(),
-        announcers: announcers.subscribe(),
+        announced: announced.subscribe(),
         unresponsive: silent.subscribe(),
     };
     tokio::spawn(async move { sender.reset_unresponsive().await });

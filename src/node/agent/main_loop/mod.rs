@@ -215,7 +215,7 @@ impl MainLoop {
             }
             Change::Node(name) if *name == self.context.node => self.context.status_trigger.request_report(),
             Change::Service(_) | Change::ServiceCidrs | Change::Node(_) | Change::Address(_) => {}
-            Change::UnresponsiveNodes | Change::Backend | Change::Policies => {}
+            Change::Responsiveness(_) | Change::Backend | Change::Policies => {}
         }
     }
 }

@@ -6,7 +6,6 @@
 
 use raftsman_network::announcer::{ADDRESS_TTL, Announcer, CONFIRMATION_TTL, Ownership, RENEW_INTERVAL, VipAction};
 use raftsman_network::interface::{NetworkError, SharedAddresses};
-use raftsman_node_objects::cache::Announcers;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -16,10 +15,9 @@ use tokio::time::{Instant, sleep};
 
 /// Announces this node's load balancer addresses.
 pub struct LoadBalancerAnnouncer {
-    pub node: String,
     pub addresses: Arc<dyn SharedAddresses>,
-    /// The node that each address is assigned to.
-    pub assignments: watch::Receiver<Announcers>,
+    /// The addresses that are assigned to this node.
+    pub assignments: watch::Receiver<BTreeSet<IpAddr>>,
     /// Send time of the last heartbeat that a leader acknowledged.
     pub acked_heartbeat: watch::Receiver<Option<Instant>>,
 }
@@ -33,10 +31,7 @@ impl LoadBalancerAnnouncer {
         let mut announcers: BTreeMap<IpAddr, Announcer> = BTreeMap::new();
 
         loop {
-            let own: BTreeSet<IpAddr> = {
-                let all = assignments.borrow_and_update();
-                all.iter().filter(|(_, node)| **node == self.node).map(|(address, _)| *address).collect()
-            };
+            let own = assignments.borrow_and_update().clone();
             for address in &own {
                 announcers.entry(*address).or_default();
             }
@@ -120,10 +115,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn holds_address_while_assigned_and_not_in_conflict() {
         let network = Arc::new(FakeNetwork::default());
-        let assignments = watch::Sender::new(Announcers::new());
+        let assignments = watch::Sender::new(BTreeSet::new());
         let acked_heartbeat = watch::Sender::new(None);
         let announcer = LoadBalancerAnnouncer {
-            node: "n1".to_owned(),
             addresses: network.clone(),
             assignments: assignments.subscribe(),
             acked_heartbeat: acked_heartbeat.subscribe(),
@@ -131,11 +125,10 @@ mod tests {
         tokio::spawn(async move { announcer.run().await });
 
         let ip: IpAddr = "192.0.2.200".parse().unwrap();
-        let assign = |node: &str| assignments.send_replace([(ip, node.to_owned())].into());
         let second = || sleep(Duration::from_secs(1));
 
         acked_heartbeat.send_replace(Some(Instant::now()));
-        assign("n1");
+        assignments.send_replace([ip].into());
         sleep(Duration::from_millis(10)).await;
         assert!(network.holds_address(ip), "at once");
 
@@ -155,7 +148,7 @@ mod tests {
         assert!(network.holds_address(ip), "the other node has released it");
 
         acked_heartbeat.send_replace(Some(Instant::now()));
-        assign("n2");
+        assignments.send_replace(BTreeSet::new());
         sleep(Duration::from_millis(10)).await;
         assert!(!network.holds_address(ip));
     }

@@ -66,6 +66,20 @@ impl NodeTable {
         self.entries.values().filter_map(|entry| entry.peer.clone()).collect()
     }
 
+    /// These nodes as peers; `None` for one that is none.
+    pub fn peers_named(&self, names: BTreeSet<String>) -> BTreeMap<String, Option<PeerNode>> {
+        names.into_iter().map(|name| (name.clone(), self.peer(&name).cloned())).collect()
+    }
+
+    /// The nodes that differ as peers between two tables.
+    pub fn differing_peers<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = String> {
+        self.entries.keys().chain(other.entries.keys()).filter(|name| self.peer(name) != other.peer(name)).cloned()
+    }
+
+    fn peer(&self, name: &str) -> Option<&PeerNode> {
+        self.entries.get(name)?.peer.as_ref()
+    }
+
     pub fn internal_ips(&self) -> impl Iterator<Item = IpAddr> {
         self.entries.values().flat_map(|entry| &entry.internal_ips).copied()
     }
@@ -110,6 +124,12 @@ mod tests {
         (table.internal_ips().collect(), table.reported_ips().collect())
     }
 
+    fn apply(peers: &mut Vec<PeerNode>, changed: BTreeMap<String, Option<PeerNode>>) {
+        peers.retain(|peer| !changed.contains_key(&peer.name));
+        peers.extend(changed.into_values().flatten());
+        peers.sort();
+    }
+
     /// Notifications arrive late, and the results are taken again only when the table says so.
     #[test]
     fn following_changes_gives_the_results_of_a_rebuild() {
@@ -130,11 +150,18 @@ mod tests {
                 }
                 pending.push(name.1);
 
+                if rng.random_bool(0.1) {
+                    let rebuilt = NodeTable::new(&cache, "n0");
+                    apply(&mut applied_peers, rebuilt.peers_named(table.differing_peers(&rebuilt).collect()));
+                    applied_addresses = addresses(&rebuilt);
+                    table = rebuilt;
+                }
+
                 let delivered = rng.random_range(0..=pending.len());
                 for name in pending.drain(..delivered) {
                     let altered = table.update(&cache, &name);
                     if altered.peers {
-                        applied_peers = table.peers();
+                        apply(&mut applied_peers, table.peers_named([name].into()));
                     }
                     if altered.addresses {
                         applied_addresses = addresses(&table);

@@ -21,7 +21,7 @@ use raftsman_api::backend::Backend;
 use raftsman_api::nat::private_network;
 use raftsman_config::HostConfig;
 use raftsman_network::interface::{
-    HostPort, Network, NodeNetwork, PeerNode, RemoteClusters, RemoteHealth, ServiceEntry, ServiceUpdate,
+    HostPort, Network, NodeNetwork, PeerUpdate, RemoteClusters, RemoteHealth, ServiceEntry, ServiceUpdate,
 };
 use raftsman_node_monitoring::ServiceSyncs;
 use raftsman_node_objects::cache::{Change, Name, ObjectCache};
@@ -65,9 +65,9 @@ pub struct NetworkReconciler {
     service_filter: ServiceFilter,
     configured: Option<NodeNetwork>,
     backend: Option<Backend>,
-    peers: Option<Vec<PeerNode>>,
-    /// Another node changed as a peer.
-    peers_dirty: bool,
+    /// The network has the peers of `nodes`, apart from `dirty_peers`.
+    peers_synced: bool,
+    dirty_peers: BTreeSet<String>,
     remote_clusters: Option<RemoteClusters>,
     /// Why remote clusters or nodes are left out, as last reported.
     remote_problems: Vec<String>,
@@ -118,8 +118,8 @@ impl NetworkReconciler {
             service_filter: ServiceFilter::default(),
             configured: None,
             backend: None,
-            peers: None,
-            peers_dirty: false,
+            peers_synced: false,
+            dirty_peers: BTreeSet::new(),
             remote_clusters: None,
             remote_problems: Vec::new(),
             remote_health: RemoteHealth::default(),
@@ -186,8 +186,8 @@ impl NetworkReconciler {
                 Change::Backend => self.config_dirty = true,
                 Change::ServiceCidrs | Change::Address(_) => self.service_cidrs.mark_dirty(),
                 change if dns::is_dns_config(&change) => self.config_dirty = true,
-                Change::UnresponsiveNodes => {
-                    self.dirty_services.extend(self.context.cache.read().service_names().cloned())
+                Change::Responsiveness(node) => {
+                    self.dirty_services.extend(self.context.cache.read().services_on(&node))
                 }
                 _ => {}
             }
@@ -202,7 +202,7 @@ impl NetworkReconciler {
         }
 
         let altered = self.nodes.update(&self.context.cache.read(), name);
-        self.peers_dirty |= altered.peers;
+        self.dirty_peers.extend(altered.peers.then(|| name.to_owned()));
         self.addresses_dirty |= altered.addresses;
     }
 
@@ -210,11 +210,14 @@ impl NetworkReconciler {
         let cache = self.context.cache.read();
         let current = cache.node(&node).and_then(|node| private_network(node));
         let previous = match current {
-            Some(network) => self.private_networks.insert(node, network.to_owned()),
+            Some(network) => self.private_networks.insert(node.clone(), network.to_owned()),
             None => self.private_networks.remove(&node),
         };
-        if previous.as_deref() != current {
-            self.dirty_services.extend(cache.service_names().cloned());
+
+        match previous.as_deref() == current {
+            true => {}
+            false if node == self.context.config.name => self.dirty_services.extend(cache.service_names().cloned()),
+            false => self.dirty_services.extend(cache.services_on(&node)),
         }
     }
 
@@ -243,7 +246,9 @@ impl NetworkReconciler {
 
     async fn reconcile(&mut self) -> bool {
         if self.config_dirty {
-            self.nodes = NodeTable::new(&self.context.cache.read(), &self.context.config.name);
+            let nodes = NodeTable::new(&self.context.cache.read(), &self.context.config.name);
+            self.dirty_peers.extend(self.nodes.differing_peers(&nodes));
+            self.nodes = nodes;
         }
 
         self.update_reserved();
@@ -268,7 +273,7 @@ impl NetworkReconciler {
             succeeded &= self.sync_remote_clusters().await;
             self.config_dirty = !succeeded;
             self.publish_reachability().await;
-        } else if self.peers_dirty {
+        } else if !self.dirty_peers.is_empty() {
             succeeded = self.sync_peers().await;
             self.config_dirty = !succeeded;
             // The peers decide when an earlier backend is no longer needed.
@@ -315,24 +320,21 @@ impl NetworkReconciler {
     }
 
     async fn sync_peers(&mut self) -> bool {
-        let peers = self.nodes.peers();
-        self.peers_dirty = false;
-        if self.configured.is_none() || self.peers.as_ref() == Some(&peers) {
-            return true;
+        let names = std::mem::take(&mut self.dirty_peers);
+        let update = match self.peers_synced {
+            _ if self.configured.is_none() => return true,
+            false => PeerUpdate::All(self.nodes.peers()),
+            true if names.is_empty() => return true,
+            true => PeerUpdate::Changed(self.nodes.peers_named(names)),
+        };
+
+        let result = self.context.network.set_peers(update).await;
+        if let Err(error) = &result {
+            tracing::error!(%error, "cannot set the routes to other nodes");
         }
 
-        match self.context.network.set_peers(&peers).await {
-            Ok(()) => {
-                self.peers = Some(peers);
-                true
-            }
-            Err(error) => {
-                tracing::error!(%error, "cannot set the routes to other nodes");
-                // Some routes may have changed, so the previous peers must be set again if they return.
-                self.peers = None;
-                false
-            }
-        }
+        self.peers_synced = result.is_ok();
+        self.peers_synced
     }
 
     async fn sync_remote_clusters(&mut self) -> bool {

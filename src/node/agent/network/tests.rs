@@ -6,7 +6,10 @@ use super::reconnection::ReconnectionGrace;
 use super::services::service_entry;
 use raftsman_network::interface::{Affinity, Protocol, ServiceEntry};
 use raftsman_node_objects::cache::{Change, Name, ObjectCache};
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 fn name(name: &str) -> Name {
     ("ns".to_owned(), name.to_owned())
@@ -228,7 +231,7 @@ fn avoids_endpoints_on_silent_nodes_while_others_exist() {
 
     let mut silent = |node: &str| {
         let key = (String::new(), node.to_owned());
-        assert_eq!(cache.put("raftsman/silent", &key, b"{}").unwrap(), [Change::UnresponsiveNodes]);
+        assert_eq!(cache.put("raftsman/silent", &key, b"{}").unwrap(), [Change::Responsiveness(node.to_owned())]);
         let endpoints = &service_entry(&cache, &name("s"), "n9").unwrap().ports[0].endpoints;
         endpoints
             .iter()
@@ -243,7 +246,49 @@ fn avoids_endpoints_on_silent_nodes_while_others_exist() {
 
     let own = &service_entry(&cache, &name("s"), "n1").unwrap().ports[0].endpoints;
     assert_eq!(own.iter().filter(|endpoint| !endpoint.far).count(), 1, "a node keeps using its local endpoints");
-    assert_eq!(cache.delete("raftsman/silent", &(String::new(), "n2".to_owned())), [Change::UnresponsiveNodes]);
+    assert_eq!(
+        cache.delete("raftsman/silent", &(String::new(), "n2".to_owned())),
+        [Change::Responsiveness("n2".to_owned())]
+    );
+}
+
+#[test]
+fn the_services_on_a_node_are_those_of_a_scan_and_no_other_depends_on_it() {
+    let mut rng = StdRng::seed_from_u64(0);
+    let mut cache = ObjectCache::default();
+    let services = ["a", "b", "c"];
+    for service in services {
+        let spec = json!({"clusterIP": "10.96.0.5", "ports": [{"name": "web", "port": 80}]});
+        put(&mut cache, "services", service, json!({ "spec": spec }));
+    }
+
+    for step in 0..500 {
+        let object = rng.random_range(0..5_u8).to_string();
+        let nodes: Vec<u8> = (0..rng.random_range(0..4)).map(|_| rng.random_range(1..6)).collect();
+        let on = |node: &u8| json!({"addresses": [format!("10.244.{node}.2")], "nodeName": format!("n{node}")});
+        if rng.random_bool(0.2) {
+            cache.delete("discovery.k8s.io/endpointslices", &name(&object));
+        } else {
+            slice(&mut cache, &object, services[rng.random_range(0..3)], nodes.iter().map(on).collect());
+        }
+
+        let node = format!("n{}", rng.random_range(1..6));
+        let is_on_node = |service: &Name| {
+            let mut endpoints = cache.slices(service).flat_map(|slice| slice.endpoints.iter().flatten());
+            endpoints.any(|endpoint| endpoint.node_name.as_ref() == Some(&node))
+        };
+        let (scanned, others): (BTreeSet<Name>, BTreeSet<Name>) = services.map(name).into_iter().partition(is_on_node);
+        assert_eq!(cache.services_on(&node).collect::<BTreeSet<_>>(), scanned, "step {step}");
+
+        let entries =
+            |cache: &ObjectCache| Vec::from_iter(others.iter().map(|other| service_entry(cache, other, "n1")));
+        let before = entries(&cache);
+        let record = (String::new(), node);
+        if cache.delete("raftsman/silent", &record).is_empty() {
+            cache.put("raftsman/silent", &record, b"{}").unwrap();
+        }
+        assert_eq!(entries(&cache), before, "step {step}");
+    }
 }
 
 #[test]

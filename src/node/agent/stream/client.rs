@@ -102,8 +102,7 @@ impl Client {
 
     /// An announcer backs off as in a small cluster, because it loses its load balancer IPs after a few missed heartbeats.
     fn reconnect_delay(&self, rounds: u32) -> Duration {
-        let announcers = self.desired.announcers();
-        let is_announcer = announcers.borrow().values().any(|node| *node == self.node);
+        let is_announcer = !self.desired.announced().borrow().is_empty();
         let interval = if is_announcer { heartbeat::MIN_INTERVAL } else { self.lease.interval() };
         heartbeat::reconnect_delay(interval, rounds, rand::random())
     }

@@ -1,5 +1,6 @@
 //! Applies the masters' messages: updates the object cache, persists it, and notifies the agent's main loop.
 
+use super::announced::AnnouncedAddresses;
 use super::cache::{Cache, Position};
 use super::checksums::Checksums;
 use super::load::{Loaded, load};
@@ -9,12 +10,13 @@ use k8s_openapi::api::core::v1::{PersistentVolume, Pod};
 use parking_lot::RwLock;
 use raftsman_api::orphans::ordered_removals;
 use raftsman_api::volumes::DeleteOrder;
-use raftsman_node_objects::cache::{Announcers, Change, Losses, Name, ObjectCache, UnresponsiveNodes, recycler_node};
+use raftsman_node_objects::cache::{Change, Losses, Name, ObjectCache, UnresponsiveNodes, recycler_node};
 use raftsman_proto::batch::{BucketDigests, InvalidBatch, bucket_of, decode};
 use raftsman_proto::held::HeldObjects;
 use raftsman_proto::v1::{Batch, Delete, MasterList, Put, Synced, UnchangedBuckets, Welcome};
 use raftsman_util::panic_guard::try_catch;
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
 
@@ -79,20 +81,24 @@ pub struct DesiredState {
     events: mpsc::UnboundedSender<SyncEvent>,
     /// The number of voting masters; 0 if unknown.
     voters: watch::Sender<usize>,
-    /// The node that announces each load balancer address.
-    announcers: watch::Sender<Announcers>,
+    announced: AnnouncedAddresses,
     silent_nodes: watch::Sender<UnresponsiveNodes>,
 }
 
 impl DesiredState {
     /// Restores the state from the on-disk cache.
-    pub fn new(cache: Cache, objects: Arc<RwLock<ObjectCache>>, events: mpsc::UnboundedSender<SyncEvent>) -> Self {
+    pub fn new(
+        node: &str,
+        cache: Cache,
+        objects: Arc<RwLock<ObjectCache>>,
+        events: mpsc::UnboundedSender<SyncEvent>,
+    ) -> Self {
         let Loaded { position, known, checksums } = load(&cache, &objects);
 
         let saved_revision = position.revision;
         let voters = watch::Sender::new(position.voters);
         let pending = Vec::new();
-        let announcers = watch::Sender::new(objects.read().announcers().clone());
+        let announced = AnnouncedAddresses::new(node, &objects.read());
         let silent_nodes = watch::Sender::new(objects.read().unresponsive_nodes().clone());
 
         Self {
@@ -110,7 +116,7 @@ impl DesiredState {
             pending,
             events,
             voters,
-            announcers,
+            announced,
             silent_nodes,
         }
     }
@@ -120,9 +126,9 @@ impl DesiredState {
         self.voters.subscribe()
     }
 
-    /// Watches which node announces each load balancer address.
-    pub fn announcers(&self) -> watch::Receiver<Announcers> {
-        self.announcers.subscribe()
+    /// Watches the load balancer addresses that this node is to announce.
+    pub fn announced(&self) -> watch::Receiver<BTreeSet<IpAddr>> {
+        self.announced.subscribe()
     }
 
     /// Watches the set of nodes whose hosts do not respond.
@@ -216,9 +222,9 @@ impl DesiredState {
     /// Publishes the pending batch of changes.
     fn notify(&mut self) {
         if self.pending.iter().any(|change| matches!(change, Change::Address(_))) {
-            self.announcers.send_replace(self.objects.read().announcers().clone());
+            self.announced.update(&self.objects.read(), &self.pending);
         }
-        if self.pending.contains(&Change::UnresponsiveNodes) {
+        if self.pending.iter().any(|change| matches!(change, Change::Responsiveness(_))) {
             self.silent_nodes.send_replace(self.objects.read().unresponsive_nodes().clone());
         }
         if !self.pending.is_empty() {

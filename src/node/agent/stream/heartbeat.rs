@@ -1,9 +1,9 @@
 //! Heartbeats on one stream, and their acknowledgement by the leader.
 
 use raftsman_api::heartbeat::{self, MIN_INTERVAL};
-use raftsman_node_objects::cache::Announcers;
 use raftsman_sys::boottime;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
+use std::net::IpAddr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -20,8 +20,8 @@ pub struct Sent {
 }
 
 pub struct Heartbeats {
-    node: String,
-    announcers: watch::Receiver<Announcers>,
+    /// This node's load balancer addresses.
+    announced: watch::Receiver<BTreeSet<IpAddr>>,
     /// Sequence numbers and send times of unacknowledged heartbeats.
     unacked: VecDeque<(u64, Sent)>,
     last_sequence: u64,
@@ -35,10 +35,9 @@ pub struct Heartbeats {
 }
 
 impl Heartbeats {
-    pub fn new(node: &str, announcers: watch::Receiver<Announcers>, interval: Duration) -> Self {
+    pub fn new(announced: watch::Receiver<BTreeSet<IpAddr>>, interval: Duration) -> Self {
         Self {
-            node: node.to_owned(),
-            announcers,
+            announced,
             unacked: VecDeque::new(),
             last_sequence: 0,
             last_sent: Instant::now(),
@@ -58,7 +57,7 @@ impl Heartbeats {
     }
 
     fn is_announcer(&mut self) -> bool {
-        self.announcers.borrow_and_update().values().any(|node| *node == self.node)
+        !self.announced.borrow_and_update().is_empty()
     }
 
     /// The node fails over to another master after receiving nothing for this long.
@@ -97,7 +96,7 @@ impl Heartbeats {
             let due = self.last_sent + self.delay();
             tokio::select! {
                 () = tokio::time::sleep_until(due) => return,
-                Ok(()) = self.announcers.changed() => {}
+                Ok(()) = self.announced.changed() => {}
             }
         }
     }
@@ -118,8 +117,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn announcer_sends_heartbeats_faster_and_tracks_acks() {
-        let announcers = watch::Sender::new(Announcers::new());
-        let mut heartbeats = Heartbeats::new("n1", announcers.subscribe(), MIN_INTERVAL);
+        let announced = watch::Sender::new(BTreeSet::new());
+        let mut heartbeats = Heartbeats::new(announced.subscribe(), MIN_INTERVAL);
         let start = Instant::now();
 
         assert_eq!(heartbeats.next(), 1);
@@ -127,7 +126,7 @@ mod tests {
         assert_eq!(start.elapsed(), MIN_INTERVAL);
         assert_eq!(heartbeats.next(), 2);
 
-        announcers.send_modify(|all| drop(all.insert("192.0.2.1".parse().unwrap(), "n1".to_owned())));
+        announced.send_replace(["192.0.2.1".parse().unwrap()].into());
         heartbeats.due().await;
         assert_eq!(start.elapsed(), MIN_INTERVAL + ANNOUNCER_HEARTBEAT_INTERVAL);
         assert_eq!(heartbeats.next(), 3);
@@ -139,8 +138,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn nodes_of_a_small_cluster_send_together_and_within_the_interval() {
-        let announcers = watch::Sender::new(Announcers::new());
-        let mut heartbeats = Heartbeats::new("n1", announcers.subscribe(), MIN_INTERVAL);
+        let announced = watch::Sender::new(BTreeSet::new());
+        let mut heartbeats = Heartbeats::new(announced.subscribe(), MIN_INTERVAL);
         let period_start = heartbeat::ALIGNED_PERIOD * 1_900_000_000;
 
         for offset in (0..950_000).step_by(997).map(Duration::from_micros) {
@@ -155,8 +154,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn long_interval_applies_only_after_an_acknowledgement() {
-        let announcers = watch::Sender::new(Announcers::new());
-        let mut heartbeats = Heartbeats::new("n1", announcers.subscribe(), heartbeat::MAX_INTERVAL);
+        let announced = watch::Sender::new(BTreeSet::new());
+        let mut heartbeats = Heartbeats::new(announced.subscribe(), heartbeat::MAX_INTERVAL);
         heartbeats.phase = 0.5;
 
         for acknowledged_delay in [5500, 10_000] {
@@ -167,7 +166,7 @@ mod tests {
         }
         assert_eq!(heartbeats.idle_timeout(), Duration::from_secs(16));
 
-        announcers.send_modify(|all| drop(all.insert("192.0.2.1".parse().unwrap(), "n1".to_owned())));
+        announced.send_replace(["192.0.2.1".parse().unwrap()].into());
         assert_eq!(heartbeats.delay(), ANNOUNCER_HEARTBEAT_INTERVAL);
         assert_eq!(heartbeats.idle_timeout(), Duration::from_millis(2500));
     }

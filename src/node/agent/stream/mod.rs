@@ -1,5 +1,6 @@
 //! The node's stream to the masters. It connects to one master at a time and fails over when that one stops responding.
 
+mod announced;
 mod cache;
 mod checksums;
 mod client;

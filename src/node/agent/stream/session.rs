@@ -92,7 +92,7 @@ pub async fn run_session(
     let send = |message: Message| sender.try_send(NodeMessage { message: Some(message) }).is_ok();
 
     let hello = build_hello(context, desired);
-    let mut heartbeats = Heartbeats::new(context.node, desired.announcers(), context.lease.interval());
+    let mut heartbeats = Heartbeats::new(desired.announced(), context.lease.interval());
     send(Message::Hello(hello));
     send(Message::Heartbeat(Heartbeat { sequence: heartbeats.next() }));
 

@@ -6,8 +6,8 @@ use parking_lot::Mutex;
 use raftsman_api::backend::{Backend, Reachability};
 use raftsman_network::interface::{Blockage, DroppedTraffic, PodAddresses};
 use raftsman_network::interface::{
-    ClusterHosts, ConnectionEvent, HostPort, Network, NetworkError, NodeNetwork, PeerNode, PodInterface, PolicyUpdate,
-    RemoteClusters, RemoteHealth, ServiceEntry, ServiceUpdate, SharedAddresses, TcpConnection,
+    ClusterHosts, ConnectionEvent, HostPort, Network, NetworkError, NodeNetwork, PeerNode, PeerUpdate, PodInterface,
+    PolicyUpdate, RemoteClusters, RemoteHealth, ServiceEntry, ServiceUpdate, SharedAddresses, TcpConnection,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -79,8 +79,17 @@ impl Network for FakeNetwork {
         Reachability { accepts: only.clone(), sends: only, key: None, problem: None }
     }
 
-    async fn set_peers(&self, peers: &[PeerNode]) -> Result<(), NetworkError> {
-        *self.peers.lock() = peers.to_vec();
+    async fn set_peers(&self, peers: PeerUpdate) -> Result<(), NetworkError> {
+        let mut current = self.peers.lock();
+
+        match peers {
+            PeerUpdate::All(all) => *current = all,
+            PeerUpdate::Changed(changed) => {
+                current.retain(|peer| !changed.contains_key(&peer.name));
+                current.extend(changed.into_values().flatten());
+            }
+        }
+
         Ok(())
     }
 

@@ -4,7 +4,7 @@ use crate::interface::ExternalDnsConfig;
 use ipnet::IpNet;
 use raftsman_api::backend::Reachability;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -55,6 +55,15 @@ pub struct PeerNode {
     pub reach: Reachability,
     /// NAT separates the node from this one, so the kernel may reject a route to it.
     pub across_nat: bool,
+}
+
+/// A full or incremental update of the peers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum PeerUpdate {
+    /// The complete set. Peers that are not listed are removed.
+    All(Vec<PeerNode>),
+    /// Only the changed peers, by name. `None` means removed.
+    Changed(BTreeMap<String, Option<PeerNode>>),
 }
 
 /// The addresses and ports of the cluster's own traffic.

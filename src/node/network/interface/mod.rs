@@ -11,8 +11,8 @@ pub mod policy;
 mod vip;
 
 pub use desired::{
-    Affinity, ClusterHosts, DnsPort, Endpoint, FamilyNetwork, HostPort, NodeNetwork, PeerNode, PodInterface, Protocol,
-    ServiceEntry, ServiceKey, ServicePort, ServiceUpdate,
+    Affinity, ClusterHosts, DnsPort, Endpoint, FamilyNetwork, HostPort, NodeNetwork, PeerNode, PeerUpdate,
+    PodInterface, Protocol, ServiceEntry, ServiceKey, ServicePort, ServiceUpdate,
 };
 pub use error::{
     BackendError, Blockage, ControlError, DroppedTraffic, KernelError, MissingFeature, NetworkError, PathError,

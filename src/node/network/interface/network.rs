@@ -1,7 +1,7 @@
 //! The [`Network`] trait: the node agent's interface to the data plane.
 
 use crate::interface::{
-    ClusterHosts, HostPort, NetworkError, NodeNetwork, PeerNode, PodInterface, PolicyUpdate, RemoteClusters,
+    ClusterHosts, HostPort, NetworkError, NodeNetwork, PeerUpdate, PodInterface, PolicyUpdate, RemoteClusters,
     RemoteHealth, ServiceUpdate,
 };
 use ipnet::IpNet;
@@ -38,8 +38,9 @@ pub trait Network: Send + Sync + 'static {
     /// Whether the test passes.
     async fn test_path(&self, test: super::PathTest) -> bool;
 
-    /// Programs the routes to the other nodes' pods.
-    async fn set_peers(&self, peers: &[PeerNode]) -> Result<(), NetworkError>;
+    /// Programs the routes to the other nodes' pods. Send a full update first and after any error, incremental updates
+    /// otherwise.
+    async fn set_peers(&self, peers: PeerUpdate) -> Result<(), NetworkError>;
 
     /// Programs the tunnel and routes to the other clusters of a federation. Without any, there is no tunnel. Returns a
     /// message for each cluster that is left out, wholly or in part.

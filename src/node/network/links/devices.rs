@@ -12,6 +12,7 @@ use raftsman_config::BackendName;
 use rtnetlink::packet_route::address::AddressScope;
 use rtnetlink::packet_route::link::LinkMessage;
 use rtnetlink::{LinkVxlan, LinkWireguard};
+use std::collections::HashSet;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
@@ -23,7 +24,7 @@ pub struct Devices {
     key: Option<PrivateKey>,
     tunnel: Option<Tunnel>,
     /// The peers that this process has configured in the kernel's WireGuard; `None` if unknown.
-    wireguard_peers: Option<Vec<EncryptedPeer>>,
+    wireguard_peers: Option<HashSet<EncryptedPeer>>,
 }
 
 impl Devices {
@@ -139,16 +140,41 @@ impl Devices {
         &mut self,
         namespace: &Namespace,
         device: &Device,
-        peers: Vec<EncryptedPeer>,
+        peers: &[EncryptedPeer],
     ) -> Result<(), NetworkError> {
         match (&device.kind, &self.tunnel) {
-            (DeviceKind::Tunnel { .. }, Some(tunnel)) => tunnel.set_peers(&peers),
+            (DeviceKind::Tunnel { .. }, Some(tunnel)) => tunnel.set_peers(peers),
             (DeviceKind::Wireguard { .. }, _) => {
-                let messages = wireguard::peer_messages(&device.name(), self.wireguard_peers.as_deref(), &peers);
                 // If the request fails, the kernel's peers are unknown.
-                self.wireguard_peers = None;
-                wireguard::send(namespace, messages).await?;
-                self.wireguard_peers = Some(peers);
+                let current = self.wireguard_peers.take().map(Vec::from_iter);
+                wireguard::send(namespace, wireguard::peer_messages(&device.name(), current.as_deref(), peers)).await?;
+                self.wireguard_peers = Some(peers.iter().cloned().collect());
+            }
+            _ => {}
+        }
+
+        Ok(())
+    }
+
+    /// Replaces some of the peers that [`Self::set_peers`] has set.
+    pub async fn replace_peers(
+        &mut self,
+        namespace: &Namespace,
+        device: &Device,
+        old: &[EncryptedPeer],
+        new: &[EncryptedPeer],
+    ) -> Result<(), NetworkError> {
+        match (&device.kind, &self.tunnel) {
+            (DeviceKind::Tunnel { .. }, Some(tunnel)) => tunnel.replace_peers(old, new),
+            (DeviceKind::Wireguard { .. }, _) => {
+                let mut all = self.wireguard_peers.take().ok_or(NetworkError::NotConfigured)?;
+                wireguard::send(namespace, wireguard::peer_messages(&device.name(), Some(old), new)).await?;
+
+                for peer in old {
+                    all.remove(peer);
+                }
+                all.extend(new.iter().cloned());
+                self.wireguard_peers = Some(all);
             }
             _ => {}
         }

@@ -20,5 +20,5 @@ pub use conn::{Link, PROTOCOL, Route, RouteConn, address_of};
 pub use devices::check_backend_support;
 pub use ipam::Ipam;
 pub use namespace::Namespace;
-pub use pod_routing::PodRouting;
+pub use pod_routing::{PodRouting, Replacement};
 pub use scratch_namespace::ScratchNamespace;

@@ -22,8 +22,28 @@ enum Entry {
 impl RouteConn {
     /// Reconciles a link's permanent entries with `desired`.
     pub async fn set_neighbours(&self, link: u32, desired: &[Neighbour]) -> Result<(), NetworkError> {
+        self.change_entries(link, self.permanent_entries(link).await?, desired).await
+    }
+
+    /// Replaces the entries of some neighbours, without reading those of the others.
+    pub async fn replace_neighbours(
+        &self,
+        link: u32,
+        old: &[Neighbour],
+        new: &[Neighbour],
+    ) -> Result<(), NetworkError> {
+        let existing = old.iter().flat_map(entries).map(|entry| (entry, entry_message(link, &entry))).collect();
+
+        self.change_entries(link, existing, new).await
+    }
+
+    async fn change_entries(
+        &self,
+        link: u32,
+        existing: BTreeMap<Entry, NeighbourMessage>,
+        desired: &[Neighbour],
+    ) -> Result<(), NetworkError> {
         let desired: BTreeSet<Entry> = desired.iter().flat_map(entries).collect();
-        let existing = self.permanent_entries(link).await?;
 
         // An entry whose value changed is replaced below, not deleted.
         let replaced = |old: &Entry| desired.iter().any(|new| same_key(old, new));
@@ -39,17 +59,7 @@ impl RouteConn {
         }
 
         for entry in desired.iter().filter(|entry| !existing.contains_key(*entry)) {
-            let builder = NeighbourMessageBuilder::new().ifindex(link);
-            let builder = match entry {
-                Entry::Address(ip, mac) => builder.destination(*ip).link_layer_address(mac),
-                Entry::Frame(mac, node) => builder
-                    .family(AddressFamily::Bridge)
-                    .destination(*node)
-                    .link_layer_address(mac)
-                    .flags(NeighbourFlags::Own),
-            };
-
-            let added = self.handle.neighbour().replace(builder.build()).execute().await;
+            let added = self.handle.neighbour().replace(entry_message(link, entry)).execute().await;
             added.map_err(|error| NetworkError::kernel(format!("add {entry:?} to interface {link}"), error))?;
         }
 
@@ -75,6 +85,18 @@ fn entries(neighbour: &Neighbour) -> impl Iterator<Item = Entry> {
     let Neighbour { gateways, mac, node } = *neighbour;
     let addresses = gateways.into_iter().flatten().map(move |ip| Entry::Address(ip, mac));
     addresses.chain([Entry::Frame(mac, node)])
+}
+
+fn entry_message(link: u32, entry: &Entry) -> NeighbourMessage {
+    let builder = NeighbourMessageBuilder::new().ifindex(link);
+    let builder = match entry {
+        Entry::Address(ip, mac) => builder.destination(*ip).link_layer_address(mac),
+        Entry::Frame(mac, node) => {
+            builder.family(AddressFamily::Bridge).destination(*node).link_layer_address(mac).flags(NeighbourFlags::Own)
+        }
+    };
+
+    builder.build()
 }
 
 fn same_key(left: &Entry, right: &Entry) -> bool {

@@ -1,7 +1,9 @@
 //! Inter-node pod routing: applies the plan of the [`backends`](crate::links::backends) to the kernel.
 
 use crate::interface::{NetworkError, PeerNode};
-use crate::links::backends::{BackendContext, DEVICE_PREFIX, Device, DeviceKind, PeerRoute, Plan, by_name, plan};
+use crate::links::backends::{
+    BackendContext, Claims, DEVICE_PREFIX, Device, DeviceKind, PeerRoute, Plan, by_name, plan,
+};
 use crate::links::conn::{Link, Route, RouteConn};
 use crate::links::devices::Devices;
 use crate::links::namespace::Namespace;
@@ -30,6 +32,23 @@ pub struct PodRouting {
     mtu: u32,
     /// The underlay's `rp_filter` value from before a backend migration began.
     saved_rp_filter: Option<String>,
+    /// `None` while a change of one peer needs a pass over all.
+    settled: Option<Settled>,
+}
+
+/// The kernel has all that the last plan wanted, and one backend is in use, so each peer's path depends on it alone.
+struct Settled {
+    claims: Claims,
+    /// The index of the backend's interface, if it has one.
+    link: Option<u32>,
+}
+
+/// The result of [`PodRouting::replace_peers`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Replacement {
+    Done,
+    /// Nothing was changed; call [`PodRouting::sync_peers`].
+    NeedsAllPeers,
 }
 
 impl PodRouting {
@@ -39,6 +58,7 @@ impl PodRouting {
 
     pub fn set_backend(&mut self, backend: &Backend) {
         self.desired = backend.clone();
+        self.settled = None;
     }
 
     /// Returns what other nodes need in order to reach this node's pods.
@@ -89,6 +109,7 @@ impl PodRouting {
         underlay: &Link,
         configs: &[FamilyConfig],
     ) -> Result<(), NetworkError> {
+        self.settled = None;
         self.underlay = Some(underlay.clone());
         let context = self.context(configs);
         let links = host.links().await?;
@@ -142,10 +163,11 @@ impl PodRouting {
         host: &RouteConn,
         namespace: &Namespace,
         configs: &[FamilyConfig],
-        peers: &[PeerNode],
+        peers: &BTreeMap<String, PeerNode>,
     ) -> Result<(), NetworkError> {
+        self.settled = None;
         let Some(active) = &self.active else { return Ok(()) };
-        let plan = plan(&self.context(configs), self.desired.name, active, peers);
+        let plan = plan(&self.context(configs), self.desired.name, active, peers.values());
 
         if plan.accepts.len() > 1 {
             self.loosen_rp_filter(namespace).await?;
@@ -162,17 +184,18 @@ impl PodRouting {
         let mut errors: Vec<NetworkError> =
             plan.unreachable.iter().cloned().map(NetworkError::UnreachableNode).collect();
         for device in &plan.devices {
-            let paths = plan.paths.values().filter(|(name, _)| *name == device.backend);
-            let neighbours: Vec<_> = paths.filter_map(|(_, path)| path.neighbour).collect();
             if let (DeviceKind::Vxlan { .. }, Some(index)) = (&device.kind, index(device.backend)) {
-                errors.extend(host.set_neighbours(index, &neighbours).await.err());
+                errors.extend(host.set_neighbours(index, &plan.neighbours(device.backend)).await.err());
             }
 
-            let encrypted_peers = plan.encrypted_peers.get(&device.backend).cloned().unwrap_or_default();
+            let encrypted_peers = plan.encrypted_peers_of(device.backend);
             errors.extend(self.devices.set_peers(namespace, device, encrypted_peers).await.err());
         }
 
-        errors.extend(sync_routes(host, configs, &plan, index).await?);
+        let existing = host.routes().await?;
+        let desired = planned_routes(&plan, index);
+        errors.extend(change_routes(host, &existing, &desired, |old| is_peer_route(old, configs)).await);
+
         let pod_traffic_only = plan.paths.values().any(|(_, path)| path.routes.iter().any(|hop| hop.pod_traffic_only));
         let pods: Vec<IpNet> = configs.iter().filter(|_| pod_traffic_only).map(|config| config.pod_cidr).collect();
         errors.extend(routing_rules::set(host, &pods).await.err());
@@ -189,10 +212,64 @@ impl PodRouting {
             errors.extend(host.delete_link(link.index, &link.name).await.err());
         }
 
+        if errors.is_empty() && plan.accepts.len() == 1 {
+            let link = plan.accepts.first().and_then(|name| index(*name));
+            self.settled = Claims::of(&plan).map(|claims| Settled { claims, link });
+        }
+
         self.mtu = plan.mtu;
         self.sends = plan.sends;
         self.active = Some(plan.accepts);
         NetworkError::combine("routes to other nodes", errors)
+    }
+
+    /// Changes the paths to some peers from `old` to `new`, without reading the kernel's state.
+    pub async fn replace_peers(
+        &mut self,
+        host: &RouteConn,
+        namespace: &Namespace,
+        configs: &[FamilyConfig],
+        old: &[PeerNode],
+        new: &[PeerNode],
+    ) -> Result<Replacement, NetworkError> {
+        let context = self.context(configs);
+        let Some(active) = &self.active else { return Ok(Replacement::NeedsAllPeers) };
+        let old = plan(&context, self.desired.name, active, old);
+        let new = plan(&context, self.desired.name, active, new);
+
+        // Taken out, so that a failure leaves the next change to a pass over all peers.
+        let Some(Settled { claims, link }) = self.settled.take() else { return Ok(Replacement::NeedsAllPeers) };
+        if old == new {
+            self.settled = Some(Settled { claims, link });
+            return Ok(Replacement::Done);
+        }
+
+        // If the kernel rejected a route across NAT, it may still have an earlier one to that destination.
+        let is_known = old.across_nat.is_empty() && new.unreachable.is_empty();
+        let Some(claims) = claims.replace(&old, &new).filter(|_| is_known) else {
+            return Ok(Replacement::NeedsAllPeers);
+        };
+
+        let mut errors = Vec::new();
+        for device in &new.devices {
+            let backend = device.backend;
+            if let (DeviceKind::Vxlan { .. }, Some(link)) = (&device.kind, link) {
+                let replaced = host.replace_neighbours(link, &old.neighbours(backend), &new.neighbours(backend)).await;
+                errors.extend(replaced.err());
+            }
+
+            let old_peers = old.encrypted_peers_of(backend);
+            let replaced = self.devices.replace_peers(namespace, device, old_peers, new.encrypted_peers_of(backend));
+            errors.extend(replaced.await.err());
+        }
+
+        // Without the source, which an adopted route may have from an earlier configuration.
+        let existing = planned_routes(&old, |_| link).into_iter().map(|old| Route { source: None, ..old.route });
+        errors.extend(change_routes(host, &Vec::from_iter(existing), &planned_routes(&new, |_| link), |_| true).await);
+
+        NetworkError::combine("routes to other nodes", errors)?;
+        self.settled = Some(Settled { claims, link });
+        Ok(Replacement::Done)
     }
 
     /// During a backend migration, routing is asymmetric: packets arrive on one interface and replies leave on another.
@@ -253,23 +330,38 @@ fn is_peer_route(route: &Route, configs: &[FamilyConfig]) -> bool {
         || (is_subnet && configs.iter().any(|config| config.cluster_cidr.contains(&route.destination)))
 }
 
-/// Reconciles the routes with the plan. Returns the errors of individual routes.
-async fn sync_routes(
-    host: &RouteConn,
-    configs: &[FamilyConfig],
-    plan: &Plan,
-    index: impl Fn(BackendName) -> Option<u32>,
-) -> Result<Vec<NetworkError>, NetworkError> {
-    let mut errors = Vec::new();
-    let mut desired = Vec::new();
-    for (node, (name, path)) in &plan.paths {
-        let link = index(*name).unwrap_or(0);
-        desired.extend(path.routes.iter().map(|hop| (*name, route(hop, link), plan.across_nat.contains(node))));
+struct PlannedRoute {
+    backend: BackendName,
+    route: Route,
+    /// The kernel may reject it.
+    is_across_nat: bool,
+}
+
+fn planned_routes(plan: &Plan, index: impl Fn(BackendName) -> Option<u32>) -> Vec<PlannedRoute> {
+    let mut routes = Vec::new();
+
+    for (node, (backend, path)) in &plan.paths {
+        let link = index(*backend).unwrap_or(0);
+        let is_across_nat = plan.across_nat.contains(node);
+        for hop in &path.routes {
+            routes.push(PlannedRoute { backend: *backend, route: route(hop, link), is_across_nat });
+        }
     }
 
-    let existing = host.routes().await?;
+    routes
+}
+
+/// Adds the desired routes that are missing, and deletes the other `existing` ones that `leads_to_peer` accepts. Returns
+/// the errors of individual routes.
+async fn change_routes(
+    host: &RouteConn,
+    existing: &[Route],
+    desired: &[PlannedRoute],
+    leads_to_peer: impl Fn(&Route) -> bool,
+) -> Vec<NetworkError> {
+    let mut errors = Vec::new();
     let mut by_target: BTreeMap<(IpNet, bool), Vec<&Route>> = BTreeMap::new();
-    for route in &existing {
+    for route in existing {
         by_target.entry(target(route)).or_default().push(route);
     }
 
@@ -277,20 +369,21 @@ async fn sync_routes(
         let mut same_target = by_target.get(&target(new)).into_iter().flatten();
         same_target.any(|old| old.gateway == new.gateway && (new.link == 0 || new.link == old.link))
     };
-    for (name, route, across_nat) in desired.iter().filter(|(_, route, _)| !exists(route)) {
-        if let Err(error) = host.replace_route(route).await
-            && !*across_nat
-        {
-            errors.push(if *name == BackendName::HostGw { NetworkError::HostGwRoute(Box::new(error)) } else { error });
+    for new in desired.iter().filter(|new| !exists(&new.route)) {
+        match host.replace_route(&new.route).await {
+            Ok(()) => {}
+            Err(_) if new.is_across_nat => {}
+            Err(error) if new.backend == BackendName::HostGw => errors.push(NetworkError::HostGwRoute(Box::new(error))),
+            Err(error) => errors.push(error),
         }
     }
 
-    let desired_targets: BTreeSet<(IpNet, bool)> = desired.iter().map(|(_, route, _)| target(route)).collect();
-    for stale in existing.iter().filter(|old| is_peer_route(old, configs) && !desired_targets.contains(&target(old))) {
+    let desired_targets: BTreeSet<(IpNet, bool)> = desired.iter().map(|new| target(&new.route)).collect();
+    for stale in existing.iter().filter(|old| leads_to_peer(old) && !desired_targets.contains(&target(old))) {
         errors.extend(host.delete_route(stale).await.err());
     }
 
-    Ok(errors)
+    errors
 }
 
 /// What identifies a route: its destination, and whether it is in the pods' table.

@@ -11,6 +11,7 @@ use netlink_packet_wireguard::{
     WireguardDeviceFlags, WireguardMessage, WireguardPeer, WireguardPeerAttribute, WireguardPeerFlags,
 };
 use raftsman_util::task;
+use std::collections::HashSet;
 
 /// An attribute list must stay below 64 KiB.
 const MAX_PEERS_PER_MESSAGE: usize = 100;
@@ -31,13 +32,15 @@ pub fn peer_messages(
     current: Option<&[EncryptedPeer]>,
     desired: &[EncryptedPeer],
 ) -> Vec<WireguardMessage> {
-    let before = current.unwrap_or_default();
-    let removed = before.iter().filter(|old| !desired.iter().any(|new| new.key == old.key));
+    let before: HashSet<&EncryptedPeer> = current.into_iter().flatten().collect();
+    let desired_keys: HashSet<_> = desired.iter().map(|new| new.key).collect();
+
+    let removed = current.into_iter().flatten().filter(|old| !desired_keys.contains(&old.key));
     let removed = removed.map(|old| {
         let flags = WireguardPeerAttribute::Flags(WireguardPeerFlags::RemoveMe);
         WireguardPeer(vec![WireguardPeerAttribute::PublicKey(old.key.0), flags])
     });
-    let new = desired.iter().filter(|new| !before.contains(new)).map(peer);
+    let new = desired.iter().filter(|new| !before.contains(*new)).map(peer);
     let all: Vec<WireguardPeer> = removed.chain(new).collect();
 
     let list = |all: &[WireguardPeer]| {
@@ -65,7 +68,7 @@ pub fn peer_messages(
         ])
     };
     messages
-        .extend(list(&desired.iter().filter(|new| !before.contains(new)).map(disable_keepalive).collect::<Vec<_>>()));
+        .extend(list(&desired.iter().filter(|new| !before.contains(*new)).map(disable_keepalive).collect::<Vec<_>>()));
 
     messages
 }

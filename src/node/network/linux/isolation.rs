@@ -79,9 +79,7 @@ impl LinuxNetwork {
         pods.hosts = Arc::clone(&hosts);
         let guarded = self.with_policies(move |tables| tables.set_hosts(&hosts)).await;
 
-        if let Some(uplink) = &pods.uplink {
-            pods.sync_blackholes(&uplink.families).await?;
-        }
+        pods.update_blackholes().await?;
 
         exempted.and(guarded)
     }

@@ -11,8 +11,8 @@ use crate::federation::{FederationTunnel, TunnelRules};
 use crate::firewall::Chain;
 use crate::guard::Guard;
 use crate::interface::{
-    ClusterHosts, HostPort, MissingFeature, Network, NetworkError, NodeNetwork, PeerNode, PodAddresses, PodInterface,
-    PolicyUpdate, RemoteClusters, RemoteHealth, ServiceUpdate,
+    ClusterHosts, HostPort, MissingFeature, Network, NetworkError, NodeNetwork, PeerNode, PeerUpdate, PodAddresses,
+    PodInterface, PolicyUpdate, RemoteClusters, RemoteHealth, ServiceUpdate,
 };
 use crate::links::pods::{self, AttachedPod, Uplink};
 use crate::links::{Ipam, Namespace, PodRouting, RouteConn, address_of, conntrack, host};
@@ -80,8 +80,10 @@ struct PodNetworkState {
     uplink: Option<Uplink>,
     /// One per address family, in the order of the uplink's families.
     ipams: Vec<Ipam>,
-    /// `None` until the peers are first set.
-    peers: Option<Vec<PeerNode>>,
+    /// By name. `None` until the peers are first set.
+    peers: Option<BTreeMap<String, PeerNode>>,
+    /// The ranges that were last given blackhole routes, unless that failed.
+    blackholes: Option<Vec<IpNet>>,
     routing: PodRouting,
     remote: RemoteClusters,
     federation: FederationTunnel,
@@ -226,6 +228,7 @@ impl PodNetworkState {
             uplink: None,
             ipams: Vec::new(),
             peers: None,
+            blackholes: None,
             routing: PodRouting::new(key_file),
             remote: RemoteClusters::default(),
             federation,
@@ -318,11 +321,9 @@ impl Network for LinuxNetwork {
         self.pods.lock().await.routing.reach()
     }
 
-    async fn set_peers(&self, peers: &[PeerNode]) -> Result<(), NetworkError> {
+    async fn set_peers(&self, peers: PeerUpdate) -> Result<(), NetworkError> {
         let mut pods = self.pods.lock().await;
-        pods.peers = Some(peers.to_vec());
-        pods.uplink()?;
-        pods.sync_peers(&self.namespace, &self.prefix).await?;
+        pods.set_peers(&self.namespace, &self.prefix, peers).await?;
         self.guard_vxlan_port(pods.routing.vxlan_port()).await
     }
 
@@ -543,6 +544,7 @@ impl Network for LinuxNetwork {
 
         pods.ipams = Vec::new();
         pods.peers = None;
+        pods.blackholes = None;
         pods.pod_ips = None;
         pods.applied_mtu = None;
 

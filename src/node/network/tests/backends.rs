@@ -5,7 +5,7 @@ use crate::traffic::{connect, probe, read_greeting, tcp_server, udp_client, udp_
 use futures::TryStreamExt;
 use raftsman_api::backend::Backend;
 use raftsman_config::BackendName;
-use raftsman_network::interface::{Network, PeerNode, Protocol};
+use raftsman_network::interface::{Network, PeerNode, PeerUpdate, Protocol};
 use rtnetlink::packet_route::link::LinkAttribute;
 use std::io::{Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpStream};
@@ -15,7 +15,7 @@ const ENCAPSULATED: [(BackendName, u32); 2] = [(BackendName::Vxlan, 1450), (Back
 
 impl Lab {
     /// Returns the peers with each node's current reachability.
-    async fn published_peers(&self) -> Vec<PeerNode> {
+    pub async fn published_peers(&self) -> Vec<PeerNode> {
         let mut peers = self.peers();
         for (peer, host) in peers.iter_mut().zip(&self.hosts) {
             peer.reach = host.network.reach().await;
@@ -29,12 +29,12 @@ impl Lab {
         while known != self.published_peers().await {
             known = self.published_peers().await;
             for host in &self.hosts {
-                host.network.set_peers(&known).await.unwrap();
+                host.network.set_peers(PeerUpdate::All(known.clone())).await.unwrap();
             }
         }
     }
 
-    async fn switch_backend(&self, name: BackendName) {
+    pub async fn switch_backend(&self, name: BackendName) {
         for host in &self.hosts {
             host.network.set_backend(&Backend { name, ..Backend::default() }).await.unwrap();
         }
@@ -194,7 +194,8 @@ async fn connections_survive_backend_migration() {
 
             let published_peers = lab.published_peers().await;
             for host in &lab.hosts {
-                host.network.set_peers(&published_peers).await.unwrap();
+                let changed = published_peers.iter().map(|peer| (peer.name.clone(), Some(peer.clone())));
+                host.network.set_peers(PeerUpdate::Changed(changed.collect())).await.unwrap();
                 assert_all_alive(&format!("{backend}: n{} learned its peers", host.number));
             }
         }

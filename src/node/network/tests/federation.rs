@@ -5,7 +5,7 @@ use crate::traffic::{IO_TIMEOUT, probe, tcp_server, try_probe};
 use ipnet::IpNet;
 use raftsman_api::federation::{ClusterNetwork, TunnelNode};
 use raftsman_network::interface::policy::{AllowRule, Isolation, Peer, Ports};
-use raftsman_network::interface::{Network, NodeNetwork, PolicyUpdate, RemoteCluster, RemoteClusters};
+use raftsman_network::interface::{Network, NodeNetwork, PeerUpdate, PolicyUpdate, RemoteCluster, RemoteClusters};
 use raftsman_network::nft::{Family, NftSocket, Op};
 use rtnetlink::RouteMessageBuilder;
 use std::io::{Read, Write};
@@ -68,7 +68,7 @@ async fn two_clusters() -> (Lab, Pod, Pod) {
     for number in 1..=2 {
         let host = lab.host(number).await;
         host.network.configure(&node(&host)).await.unwrap();
-        host.network.set_peers(&[]).await.unwrap();
+        host.network.set_peers(PeerUpdate::All(Vec::new())).await.unwrap();
         host.serve(&[]).await;
         lab.hosts.push(host);
     }
@@ -93,7 +93,7 @@ async fn pods_keep_their_addresses_across_clusters() {
     let host = &lab.hosts[0];
     // A repair must not take the tunnel's interface or routes for stale ones.
     host.network.verify().await.unwrap();
-    host.network.set_peers(&[]).await.unwrap();
+    host.network.set_peers(PeerUpdate::All(Vec::new())).await.unwrap();
     assert_eq!(probe(&a.netns, &format!("{}:8080", b.ip)).client, a.ip.to_string());
     assert_eq!(probe(&a.netns, &format!("[{}]:8080", b.ip6.unwrap())).client, a.ip6.unwrap().to_string());
 

@@ -5,8 +5,8 @@ use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
 use raftsman_api::backend::Reachability;
 use raftsman_network::interface::{
-    Affinity, Endpoint, ExternalDnsConfig, FamilyNetwork, Network, NodeNetwork, PeerNode, PodInterface, Protocol,
-    ServiceEntry, ServicePort, ServiceUpdate,
+    Affinity, Endpoint, ExternalDnsConfig, FamilyNetwork, Network, NodeNetwork, PeerNode, PeerUpdate, PodInterface,
+    Protocol, ServiceEntry, ServicePort, ServiceUpdate,
 };
 use raftsman_network::{LinuxConfig, LinuxNetwork, ResolverLauncher};
 use rtnetlink::{LinkBridge, LinkUnspec, LinkVeth};
@@ -235,7 +235,7 @@ impl Lab {
 
         let peers = lab.peers();
         for host in &lab.hosts {
-            host.network.set_peers(&peers).await.unwrap();
+            host.network.set_peers(PeerUpdate::All(peers.clone())).await.unwrap();
         }
 
         lab

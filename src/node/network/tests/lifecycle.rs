@@ -2,7 +2,7 @@
 
 use crate::lab::{Host, Lab, run_tool, service};
 use crate::traffic::{connect, probe, read_greeting, tcp_server, try_probe};
-use raftsman_network::interface::{Network, NetworkError, PodAddresses, PodInterface, ServiceUpdate};
+use raftsman_network::interface::{Network, NetworkError, PeerUpdate, PodAddresses, PodInterface, ServiceUpdate};
 use std::io::{Read, Write};
 use std::net::IpAddr;
 
@@ -228,7 +228,7 @@ async fn teardown_leaves_nothing() {
     let before = spare.netns.inventory().await;
 
     spare.configure_network().await;
-    spare.network.set_peers(&lab.peers()).await.unwrap();
+    spare.network.set_peers(PeerUpdate::All(lab.peers())).await.unwrap();
     let netns = lab.bare("pod");
     let pod = PodInterface { uid: "u".to_owned(), netns: netns.path().to_owned(), previous: Vec::new() };
     spare.network.attach(&pod).await.unwrap();
@@ -265,14 +265,14 @@ async fn peers_that_left_lose_their_routes() {
 
     let mut peers = lab.peers();
     peers.remove(1);
-    network.set_peers(&peers).await.unwrap();
+    network.set_peers(PeerUpdate::All(peers)).await.unwrap();
     assert!(try_probe(&a.netns, &format!("{}:8080", b.ip)).is_err());
     assert_eq!(probe(&a.netns, &format!("{}:8080", c.ip)).server, "c");
 
     let mut bad = lab.peers();
     bad[2].ips = vec!["203.0.113.9".parse().unwrap()];
     bad[2].name = "far".to_owned();
-    let error = network.set_peers(&bad).await.unwrap_err().to_string();
+    let error = network.set_peers(PeerUpdate::All(bad)).await.unwrap_err().to_string();
     assert!(error.contains("203.0.113.9"), "{error}");
     assert_eq!(probe(&a.netns, &format!("{}:8080", b.ip)).server, "b", "one bad peer does not stop the others");
 }

@@ -15,6 +15,7 @@ mod lab;
 mod lifecycle;
 mod load_balancer;
 mod network_policy;
+mod peer_updates;
 mod repair;
 mod sctp;
 mod service_cidrs;

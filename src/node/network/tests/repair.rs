@@ -2,7 +2,7 @@
 
 use crate::lab::{Host, Lab, run_tool, service, service_update};
 use crate::traffic::{probe, tcp_server};
-use raftsman_network::interface::Network;
+use raftsman_network::interface::{Network, PeerUpdate};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -81,7 +81,7 @@ async fn own_work_and_the_state_of_other_programs_trigger_no_repair() {
     let pod = lab.pod(0, "pod").await;
     host.network.set_services(service_update(service("web", "10.96.1.2", &[&pod]))).await.unwrap();
     host.network.detach(&pod.uid).await.unwrap();
-    host.network.set_peers(&[]).await.unwrap();
+    host.network.set_peers(PeerUpdate::All(Vec::new())).await.unwrap();
     host.network.verify().await.unwrap();
     host.network.ensure_forwarding().await.unwrap();
     assert!(is_quiet(host).await, "the agent's own work would trigger a repair");

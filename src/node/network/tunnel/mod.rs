@@ -18,6 +18,7 @@ use parking_lot::RwLock;
 use peer::LocalNode;
 use peers::Peers;
 use socket2::{Domain, Protocol, Socket, Type};
+use std::collections::HashSet;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -89,6 +90,15 @@ impl Tunnel {
         // Wakes the timer thread to start handshakes with new peers. The write cannot overflow, because the reader
         // resets the counter.
         let _ = self.shared.local.waker.write(1);
+    }
+
+    /// Replaces some of the peers. It copies the table, which the workers read without holding its lock.
+    pub fn replace_peers(&self, old: &[EncryptedPeer], new: &[EncryptedPeer]) {
+        let current = Arc::clone(&self.shared.peers.read());
+        let removed: HashSet<&EncryptedPeer> = old.iter().collect();
+        let kept = current.iter().map(|peer| &peer.config).filter(|config| !removed.contains(*config));
+
+        self.set_peers(&Vec::from_iter(kept.chain(new).cloned()));
     }
 
     /// Whether the tunnel is working and was opened with this MTU.

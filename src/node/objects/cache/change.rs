@@ -25,7 +25,7 @@ pub enum Change {
     /// The announcer of a load balancer address changed.
     Address(IpAddr),
     /// A node became unresponsive or recovered.
-    UnresponsiveNodes,
+    Responsiveness(String),
     /// The pod network backend, a master's addresses, or the pod network of another cluster of the federation.
     Backend,
     /// A network policy, or an address set that one refers to.

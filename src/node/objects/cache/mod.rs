@@ -5,6 +5,7 @@
 //! `nodes/shared/projection.rs`.
 
 mod change;
+mod endpoint_nodes;
 mod freshness;
 mod intersection;
 mod losses;
@@ -16,6 +17,7 @@ mod restrictions;
 mod updates;
 
 pub use change::{Change, Name};
+use endpoint_nodes::SlicesByNode;
 pub use freshness::Freshness;
 pub use losses::{HostRejection, Losses};
 use mirror_pods::MirrorPods;
@@ -66,6 +68,7 @@ pub struct ObjectCache {
     service_cidrs: BTreeMap<String, Vec<IpNet>>,
     slices: BTreeMap<Name, Arc<EndpointSlice>>,
     slices_by_service: BTreeMap<Name, BTreeSet<String>>,
+    slices_by_node: SlicesByNode,
     nodes: BTreeMap<String, Arc<Node>>,
     claims: BTreeMap<Name, Arc<PersistentVolumeClaim>>,
     device_claims: BTreeMap<Name, Arc<ResourceClaim>>,
@@ -115,6 +118,11 @@ pub fn ready_agent_address(node: &Node) -> Option<SocketAddr> {
 pub fn is_tenant_pod(pod: &Pod, cache: &ObjectCache) -> bool {
     cache.network_policies().is_tenant(pod.metadata.namespace.as_deref().unwrap_or_default())
         || cache.is_recorded_as_tenant(pod)
+}
+
+/// Returns the Service of the EndpointSlice `name`.
+fn service_of(name: &Name, slice: &EndpointSlice) -> Option<Name> {
+    Some((name.0.clone(), slice.metadata.labels.as_ref()?.get(SERVICE_LABEL)?.clone()))
 }
 
 /// Returns the volume's `claimRef`.
@@ -295,6 +303,11 @@ impl ObjectCache {
         let names = self.slices_by_service.get(service).into_iter().flatten();
         let namespace = service.0.clone();
         names.filter_map(move |name| self.slices.get(&(namespace.clone(), name.clone())))
+    }
+
+    /// Returns the Services that have an endpoint on a node, once for each such EndpointSlice.
+    pub fn services_on(&self, node: &str) -> impl Iterator<Item = Name> {
+        self.slices_by_node.on(node).filter_map(|name| service_of(name, self.slices.get(name)?))
     }
 
     pub fn trust_bundles(&self) -> impl Iterator<Item = (&String, &Arc<ClusterTrustBundle>)> {

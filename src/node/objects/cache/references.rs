@@ -28,7 +28,7 @@ pub fn is_affected_by(pod: &Pod, change: &Change) -> bool {
         Change::ServiceCidrs
         | Change::Node(_)
         | Change::Address(_)
-        | Change::UnresponsiveNodes
+        | Change::Responsiveness(_)
         | Change::Backend
         | Change::Policies => false,
     }

@@ -1,6 +1,6 @@
 //! Applies the masters' puts and deletes to the cache, and reports what they changed.
 
-use super::{CONFIG_MAPS, Change, Name, ObjectCache, SECRETS, SERVICE_LABEL, bound_claim};
+use super::{CONFIG_MAPS, Change, Name, ObjectCache, SECRETS, bound_claim, service_of};
 use crate::pod::normalize_pod;
 use k8s_openapi::api::core::v1::{PersistentVolume, Pod};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
@@ -136,9 +136,12 @@ impl ObjectCache {
                 self.revocations.put(resource, &key.1, json);
                 Vec::new()
             }
-            UNRESPONSIVE_NODES => {
-                self.unresponsive_nodes.insert(key.1).then_some(Change::UnresponsiveNodes).into_iter().collect()
-            }
+            UNRESPONSIVE_NODES => self
+                .unresponsive_nodes
+                .insert(key.1.clone())
+                .then_some(Change::Responsiveness(key.1))
+                .into_iter()
+                .collect(),
             RESERVATIONS => {
                 let Ok(address) = key.1.parse() else { return Ok(Vec::new()) };
                 let Reservation { node, .. } = serde_json::from_slice(json)?;
@@ -149,10 +152,10 @@ impl ObjectCache {
                 let slice: Arc<EndpointSlice> = decode(json)?;
                 let mut changes = self.remove_slice(&key);
 
-                let service = slice.metadata.labels.as_ref().and_then(|labels| labels.get(SERVICE_LABEL)).cloned();
+                let service = service_of(&key, &slice);
+                self.slices_by_node.insert(&key, &slice);
                 self.slices.insert(key.clone(), slice);
                 if let Some(service) = service {
-                    let service = (key.0.clone(), service);
                     self.slices_by_service.entry(service.clone()).or_default().insert(key.1);
                     changes.push(Change::Service(service));
                 }
@@ -239,9 +242,12 @@ impl ObjectCache {
                 self.revocations.delete(resource, &name.1);
                 Vec::new()
             }
-            UNRESPONSIVE_NODES => {
-                self.unresponsive_nodes.remove(&name.1).then_some(Change::UnresponsiveNodes).into_iter().collect()
-            }
+            UNRESPONSIVE_NODES => self
+                .unresponsive_nodes
+                .remove(&name.1)
+                .then(|| Change::Responsiveness(name.1.clone()))
+                .into_iter()
+                .collect(),
             RESERVATIONS => {
                 let address = name.1.parse().ok().filter(|address| self.announcers.remove(address).is_some());
                 address.map(Change::Address).into_iter().collect()
@@ -284,9 +290,9 @@ impl ObjectCache {
         let Some(old) = self.slices.remove(name) else {
             return Vec::new();
         };
+        self.slices_by_node.remove(name, &old);
 
-        let service = old.metadata.labels.as_ref().and_then(|labels| labels.get(SERVICE_LABEL)).cloned();
-        let Some(service) = service.map(|service| (name.0.clone(), service)) else {
+        let Some(service) = service_of(name, &old) else {
             return Vec::new();
         };
 

@@ -43,10 +43,10 @@ pub fn cache_dir(node_dir: &Path) -> PathBuf {
 
 impl Agent {
     /// Loads what the previous process left in the directory.
-    pub fn start(node_dir: &Path) -> Result<Self> {
+    pub fn start(node: &str, node_dir: &Path) -> Result<Self> {
         let objects = Arc::default();
         let (sender, events) = mpsc::unbounded_channel();
-        let desired = DesiredState::new(Cache::open(cache_dir(node_dir))?, Arc::clone(&objects), sender);
+        let desired = DesiredState::new(node, Cache::open(cache_dir(node_dir))?, Arc::clone(&objects), sender);
         let volumes = VolumeHost::new(node_dir.join("local-path"), KubeletDir::new(Some(node_dir.join("kubelet"))));
 
         let mut policies = PolicyTracker::default();

@@ -109,7 +109,7 @@ impl Node {
         self.is_woken = true;
 
         self.on_disk(|node| {
-            node.agent = Some(Agent::start(&node.dir)?);
+            node.agent = Some(Agent::start(&node.name, &node.dir)?);
             Ok(())
         })
     }

@@ -15,7 +15,8 @@ async fn masters_are_known_before_the_stream_starts() {
     let remembered = fixture.start_master().await;
     let config = fixture.configure(&[&configured, &remembered]);
     let (events, _receiver) = tokio::sync::mpsc::unbounded_channel();
-    let desired = DesiredState::new(Cache::open(config.data_dir.join("node/desired")).unwrap(), Arc::default(), events);
+    let desired =
+        DesiredState::new("n1", Cache::open(config.data_dir.join("node/desired")).unwrap(), Arc::default(), events);
     let lease = Arc::new(LeaseState::open(&config, fixture.pods.clone(), FencingService::new("n1").ledger()));
     let client = Client::new(&config, Identity::load(&config.pki.dir).unwrap(), desired, &lease);
     assert_eq!(*client.known_masters.read(), [configured.address.to_string(), remembered.address.to_string()]);

@@ -71,9 +71,8 @@ impl Wiring {
 
     pub fn start_load_balancer(&self, tasks: &mut Tasks, client: &Client) {
         let announcer = LoadBalancerAnnouncer {
-            node: client.node.clone(),
             addresses: Arc::clone(&self.deps.addresses),
-            assignments: client.desired.announcers(),
+            assignments: client.desired.announced(),
             acked_heartbeat: client.last_acked_heartbeat.subscribe(),
         };
         tasks.supervise("node-announcer", Arc::new(announcer), |announcer| async move { announcer.run().await });
@@ -83,7 +82,7 @@ impl Wiring {
             identity: client.identity.clone(),
             cache: Arc::clone(&self.cache),
             addresses: Arc::clone(&self.deps.addresses),
-            announcers: client.desired.announcers(),
+            announced: client.desired.announced(),
             unresponsive: client.desired.silent_nodes(),
         };
         tasks.supervise("node-conn-sync", conn_sync, ConnSyncSender::run);

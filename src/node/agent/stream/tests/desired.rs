@@ -19,7 +19,7 @@ fn name(name: &str) -> Name {
 pub(super) fn open(dir: &Path) -> (DesiredState, Arc<RwLock<ObjectCache>>, mpsc::UnboundedReceiver<SyncEvent>) {
     let objects = Arc::default();
     let (sender, events) = mpsc::unbounded_channel();
-    (DesiredState::new(Cache::open(dir.to_owned()).unwrap(), Arc::clone(&objects), sender), objects, events)
+    (DesiredState::new("n1", Cache::open(dir.to_owned()).unwrap(), Arc::clone(&objects), sender), objects, events)
 }
 
 fn put(resource: &str, name: &str, revision: u64) -> Put {

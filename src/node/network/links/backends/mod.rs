@@ -3,6 +3,7 @@
 //! A backend only plans: it describes the interface that it needs and the path to each peer. `links` applies that to
 //! the kernel.
 
+mod claims;
 mod cloud;
 mod device;
 mod encrypted;
@@ -11,6 +12,7 @@ mod path;
 mod plan;
 mod vxlan;
 
+pub use claims::Claims;
 pub use device::{DEVICE_PREFIX, Device, DeviceKind, device_name};
 pub use path::{EncryptedPeer, Neighbour, PeerPath, PeerRoute};
 pub use plan::{Plan, plan};

@@ -50,7 +50,7 @@ pub struct Neighbour {
 }
 
 /// A peer of an encrypting backend.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct EncryptedPeer {
     pub key: PublicKey,
     pub endpoint: SocketAddr,

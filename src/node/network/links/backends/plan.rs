@@ -1,7 +1,7 @@
 //! Chooses a backend for each peer. During a migration, a node uses the new backend for peers that already accept it,
 //! and keeps the old one until no node sends with it.
 
-use super::{BackendContext, Device, EncryptedPeer, PeerPath, by_name};
+use super::{BackendContext, Device, EncryptedPeer, Neighbour, PeerPath, by_name};
 use crate::interface::{PathError, PeerNode, UnreachableNode};
 use raftsman_api::backend::Reachability;
 use raftsman_config::BackendName;
@@ -28,13 +28,26 @@ pub struct Plan {
     pub unreachable: Vec<UnreachableNode>,
 }
 
+impl Plan {
+    /// The peers on a backend's overlay.
+    pub fn neighbours(&self, backend: BackendName) -> Vec<Neighbour> {
+        let paths = self.paths.values().filter(|(name, _)| *name == backend);
+
+        paths.filter_map(|(_, path)| path.neighbour).collect()
+    }
+
+    pub fn encrypted_peers_of(&self, backend: BackendName) -> &[EncryptedPeer] {
+        self.encrypted_peers.get(&backend).map_or(&[], Vec::as_slice)
+    }
+}
+
 /// Plans for a node with the `active` backends. `desired` is preferred only if it is active: the kernel may not support
 /// it.
-pub fn plan(
+pub fn plan<'a>(
     context: &BackendContext<'_>,
     desired: BackendName,
     active: &BTreeSet<BackendName>,
-    peers: &[PeerNode],
+    peers: impl IntoIterator<Item = &'a PeerNode>,
 ) -> Plan {
     let mut plan = Plan::default();
     let first = active.get(&desired);
@@ -47,7 +60,7 @@ pub fn plan(
             .iter()
             .any(|config| peer.ips.contains(&config.node_ip) || peer.pod_cidr(config.family) == Some(config.pod_cidr))
     };
-    let others: Vec<&PeerNode> = peers.iter().filter(|peer| !is_own(peer)).collect();
+    let others: Vec<&PeerNode> = peers.into_iter().filter(|peer| !is_own(peer)).collect();
 
     for peer in &others {
         match choose_path(context, &usable, peer) {
