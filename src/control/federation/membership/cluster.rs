@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::At;
 use raftsman_reconciler::objects::CONFIG_MAPS;
-use raftsman_state::{Key, Object, Resource, View};
+use raftsman_state::{Change, Key, Object, Resource, View};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -104,6 +104,13 @@ pub fn members(view: &View) -> Vec<Member> {
 /// On the hub: one member.
 pub fn member(view: &View, name: &str) -> Option<Member> {
     parse_member(view.get(&profile_key(name))?)
+}
+
+/// Whether the change of a ClusterProfile alters [`members`]. Its version, properties and other annotations do not.
+pub fn changes_member(change: &Change) -> bool {
+    let is_altered = |previous: &Object| parse_member(previous) != parse_member(&change.object);
+
+    change.key().namespace() == NAMESPACE && (change.deleted || change.previous.as_deref().is_none_or(is_altered))
 }
 
 pub fn profile_key(name: &str) -> Key {

@@ -42,7 +42,7 @@ pub mod token;
 
 pub use cluster::{
     CLUSTER_PROFILES, HEALTHY_CONDITION, LocalCluster, Member, REGISTRATION_ANNOTATION, Registration, ZONE_LABEL,
-    json_of, local_cluster, member, members, membership_key, profile_key,
+    changes_member, json_of, local_cluster, member, members, membership_key, profile_key,
 };
 pub use components::{all_crds, controllers, import_controllers};
 pub use reports::{CLUSTER_REPORTS, PEER_REPORTS, WORKS, report, report_key, report_spec};

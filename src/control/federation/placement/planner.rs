@@ -53,7 +53,7 @@ impl Controller for PlacementController {
     fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let key = change.key();
         if key.resource == *CLUSTER_PROFILES {
-            templates(view, Some(&member_namespace(key.name())))
+            affected_by_profile(change, view)
         } else if key.resource == *WORKS {
             affected_by_work(change, view, &self.works)
         } else if key.resource == *POLICIES {
@@ -250,6 +250,15 @@ fn is_being_replaced(fleet: &Fleet, works: &[Option<StoredWork<'_>>]) -> bool {
 fn may_be_template(view: &View, key: &Key) -> bool {
     is_placeable(key.resource.group(), key.resource.plural())
         && (key.namespace().is_empty() || target_namespace(view, key.namespace()).is_some())
+}
+
+/// Every decision reads all members: the health of one can freeze the others' replicas.
+fn affected_by_profile(change: &Change, view: &View) -> Vec<Key> {
+    if !membership::changes_member(change) {
+        return Vec::new();
+    }
+
+    templates(view, Some(&member_namespace(change.key().name())))
 }
 
 fn affected_by_policy(change: &Change, view: &View) -> Vec<Key> {

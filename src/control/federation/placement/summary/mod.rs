@@ -12,7 +12,7 @@ use super::decision::Fleet;
 use super::policy::{POLICIES, Policy};
 use super::template_status::template_status;
 use super::workload_status::next_deadline;
-use crate::membership::{CLUSTER_PROFILES, WORKS, json_of};
+use crate::membership::{CLUSTER_PROFILES, WORKS, changes_member, json_of};
 use contribution::Counts;
 use parking_lot::Mutex;
 use raftsman_api::placement::is_placeable;
@@ -53,7 +53,7 @@ impl Controller for SummaryController {
     fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let key = change.key();
         if key.resource == *CLUSTER_PROFILES {
-            return self.all_keys(view);
+            return if changes_member(change) { self.all_keys(view) } else { Vec::new() };
         }
 
         let mut affected = routing::invalidated(change, view);

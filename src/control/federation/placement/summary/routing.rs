@@ -2,7 +2,7 @@
 //! altered is found for that one.
 
 use crate::membership::registration::cluster_of_namespace;
-use crate::membership::{CLUSTER_PROFILES, WORKS, membership_key};
+use crate::membership::{CLUSTER_PROFILES, WORKS, changes_member, membership_key};
 use crate::model::NAMESPACE;
 use crate::placement::policy::{POLICIES, Policy, changes_only_status};
 use crate::placement::template::{CRDS, DEPENDENCIES};
@@ -43,9 +43,10 @@ pub(super) fn template_of(change: &Change) -> Option<Key> {
 pub(super) fn invalidated(change: &Change, view: &View) -> BTreeSet<Key> {
     let key = change.key();
     let is_update = change.previous.is_some() && !change.deleted;
+    let is_member = key.resource == *CLUSTER_PROFILES && changes_member(change);
     let is_member_namespace = key.resource == *NAMESPACES && cluster_of_namespace(key.name()).is_some();
 
-    if key.resource == *CLUSTER_PROFILES || is_member_namespace || *key == membership_key() {
+    if is_member || is_member_namespace || *key == membership_key() {
         policies(view, None).map(|policy| policy.key()).collect()
     } else if key.resource == *POLICIES && !changes_only_status(change) {
         let parsed = versions(change).filter_map(|object| Policy::parse(object).ok());

@@ -1,7 +1,7 @@
 //! The controllers that follow changes against a rebuild, and what one change costs them.
 
 use super::{Hub, MEMBERS, object};
-use crate::membership::WORKS;
+use crate::membership::{WORKS, ZONE_LABEL, profile_key};
 use crate::model::{GROUP, VERSION};
 use crate::placement::POLICIES;
 use crate::placement::decision::DECISIONS;
@@ -191,6 +191,10 @@ fn change(hub: &mut Hub, operation: usize, number: usize, variant: usize) {
         10..=12 => report(cluster, member, &key(&CONFIG_MAPS, number), state),
         13 => report_all(cluster),
         14 => hub.set_health(member, number > 0),
+        15 => cluster.edit(&profile_key(member), |profile| match number {
+            0 => set(profile, "metadata.labels", json!({ZONE_LABEL: variant.to_string()})),
+            _ => set(profile, "status.version.kubernetes", variant.to_string()),
+        }),
         _ => {
             let labels = if number > 0 { json!({TEMPLATE_LABEL: "shop"}) } else { json!({}) };
             cluster
@@ -206,14 +210,14 @@ proptest! {
     #[test]
     fn kept_sums_match_a_rebuild(
         policy in 0..64_usize,
-        steps in prop::collection::vec((0..20_usize, 0..3_usize, 0..64_usize, 0..6_usize), 10..50),
+        steps in prop::collection::vec((0..21_usize, 0..3_usize, 0..64_usize, 0..6_usize), 10..50),
     ) {
         let mut hub = hub_with_teams(policy);
 
         for (operation, number, variant, pace) in steps {
             match operation {
-                16 => hub.cluster.compact(&WORKS),
-                17.. => hub.cluster.advance(1 + number as u64 * 2),
+                17 => hub.cluster.compact(&WORKS),
+                18.. => hub.cluster.advance(1 + number as u64 * 2),
                 _ => change(&mut hub, operation, number, variant),
             }
 
@@ -229,7 +233,7 @@ proptest! {
     #[test]
     fn following_changes_leaves_no_policy_to_a_resync(
         policy in 0..64_usize,
-        steps in prop::collection::vec((0..16_usize, 0..3_usize, 0..64_usize), 10..40),
+        steps in prop::collection::vec((0..17_usize, 0..3_usize, 0..64_usize), 10..40),
     ) {
         let mut hub = hub_with_teams(policy);
         let planner = PlacementController::default();
@@ -301,4 +305,24 @@ fn a_report_counts_although_its_change_was_compacted() {
     hub.cluster.compact(&WORKS);
 
     assert_matches_rebuild(&mut hub.cluster, &hub.summary);
+}
+
+#[test]
+fn a_profile_affects_templates_only_through_what_placement_reads() {
+    let mut hub = hub_with_teams(0);
+    let planner = PlacementController::default();
+
+    for (path, is_read) in [("status.version.kubernetes", false), ("metadata.labels.tier", true)] {
+        let revision = hub.cluster.view().revision();
+        hub.cluster.edit(&profile_key("a"), |profile| set(profile, path, "new"));
+
+        for controller in [&planner as &dyn Controller, &hub.summary] {
+            assert_eq!(!affected_since(&hub.cluster, controller, revision).is_empty(), is_read, "{path}");
+        }
+
+        DECISIONS.set(0);
+        let now = hub.cluster.now();
+        hub.summary.plan(&hub.cluster.view(), &key(&POLICIES, 0), &now);
+        assert_eq!(DECISIONS.get() > 0, is_read, "{path}");
+    }
 }

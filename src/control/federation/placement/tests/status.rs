@@ -120,7 +120,8 @@ fn policy_is_summed_again_only_for_changes_that_it_shows() {
         (&work, "status.counts.readyReplicas", true),
         (&template, "status.replicas", false),
         (&template, "spec.replicas", true),
-        (&profile_key("a"), "status.probe", true),
+        (&profile_key("a"), "status.probe", false),
+        (&profile_key("a"), "status.conditions", true),
     ] {
         let before = hub.cluster.view().revision();
         hub.cluster.edit(key, |object| set(object, path, 1));
