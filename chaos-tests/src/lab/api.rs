@@ -24,6 +24,7 @@ pub struct MasterClients {
     names: Vec<String>,
     /// Client configuration for the virtual IP.
     vip_config: Config,
+    timeout: Duration,
 }
 
 /// The outcome of a request.
@@ -46,11 +47,20 @@ impl MasterClients {
     /// # Errors
     /// The kubeconfig cannot be read.
     pub async fn open(cluster: &Cluster) -> Result<Self> {
+        Self::open_as(cluster, None).await
+    }
+
+    /// Like [`Self::open`], but impersonates `user` if there is one.
+    ///
+    /// # Errors
+    /// The kubeconfig cannot be read.
+    pub async fn open_as(cluster: &Cluster, user: Option<&str>) -> Result<Self> {
         let kubeconfig = Some(cluster.dir().join("admin.kubeconfig"));
         let mut access = Access::find(&Target { kubeconfig, ..Target::default() }).await?;
-        // Only `REQUEST_TIMEOUT` applies. A connect timeout would include the TLS handshake, which takes seconds on an
+        // Only the request timeout applies. A connect timeout would include the TLS handshake, which takes seconds on an
         // overloaded machine, and the up to 3 s for which a leadership transfer holds back new connections.
         access.config.connect_timeout = None;
+        access.config.auth_info.impersonate = user.map(str::to_owned);
         let connection = Connection::from_access(&access)?;
 
         let mut names = Vec::new();
@@ -64,7 +74,12 @@ impl MasterClients {
         let is_master_address = |name: &&str| cluster.address(name).is_ok_and(|ip| ip == host);
         ensure!(!cluster.masters().iter().any(is_master_address), "the kubeconfig does not use a virtual IP");
 
-        Ok(Self { connection, names, vip_config: access.config })
+        Ok(Self { connection, names, vip_config: access.config, timeout: REQUEST_TIMEOUT })
+    }
+
+    /// Replaces the default timeout of each request.
+    pub fn with_timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
     }
 
     /// Creates a client for the virtual IP; it has no connection yet.
@@ -83,7 +98,7 @@ impl MasterClients {
     /// Sends a request to the master at `index`.
     pub async fn request(&self, index: usize, method: Method, path: &str, body: Option<&Value>) -> ApiResult {
         match self.connection.masters().client(index) {
-            Some(client) => request(client, method, path, body).await,
+            Some(client) => request_within(self.timeout, client, method, path, body).await,
             None => ApiResult::NotSent("no such master".to_owned()),
         }
     }
@@ -124,12 +139,22 @@ impl MasterClients {
             }
         };
 
-        tokio::time::timeout(REQUEST_TIMEOUT, opening).await.unwrap_or_else(|_| Err((0, "no response".to_owned())))
+        tokio::time::timeout(self.timeout, opening).await.unwrap_or_else(|_| Err((0, "no response".to_owned())))
     }
 }
 
 /// Sends a request to the server that `client` is connected to.
 pub async fn request(client: &Client, method: Method, path: &str, body: Option<&Value>) -> ApiResult {
+    request_within(REQUEST_TIMEOUT, client, method, path, body).await
+}
+
+async fn request_within(
+    timeout: Duration,
+    client: &Client,
+    method: Method,
+    path: &str,
+    body: Option<&Value>,
+) -> ApiResult {
     let sent = async {
         let mut request = Request::builder().method(&method).uri(path).header("accept", "application/json");
         if body.is_some() {
@@ -160,8 +185,8 @@ pub async fn request(client: &Client, method: Method, path: &str, body: Option<&
         }
     };
 
-    let timed_out = || ApiResult::Unknown(format!("no response within {} s", REQUEST_TIMEOUT.as_secs()));
-    tokio::time::timeout(REQUEST_TIMEOUT, sent).await.unwrap_or_else(|_| timed_out())
+    let timed_out = || ApiResult::Unknown(format!("no response within {} s", timeout.as_secs()));
+    tokio::time::timeout(timeout, sent).await.unwrap_or_else(|_| timed_out())
 }
 
 fn text(bytes: &[u8]) -> Value {
