@@ -22,7 +22,7 @@ pub enum Disruption {
 pub enum RedundancyError {
     #[error(
         "{volume} needs its copy on {node}, because {}; wait for its rebuild, or bring back or add a node, or see \
-         `raftsman volume recover --help`",
+         `raftsman volume recover --help`. If its data is not needed, delete its workload and claim",
         list_healthy(.healthy)
     )]
     Needed { volume: String, node: String, healthy: Vec<String> },
