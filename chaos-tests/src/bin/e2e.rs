@@ -32,6 +32,12 @@ fn main() -> ExitCode {
     let cluster = Cluster { name, raftsman, kubectl };
 
     let chosen = lane.map_or_else(steps::all, Lane::steps);
+    if let Some(word) = filters.iter().find(|word| !chosen.iter().any(|(step, _)| step.contains(word.as_str()))) {
+        eprintln!("no step's name contains {word:?}; the steps are:");
+        chosen.iter().for_each(|(step, _)| eprintln!("  {step}"));
+        return ExitCode::from(2);
+    }
+
     let changes_cluster = !lane.is_some_and(Lane::creates_own_clusters);
     // Each of its steps needs the sample, and repairing the cluster needs kubectl, which this lane does without.
     let stops_at_failure = lane == Some(Lane::Smoke);

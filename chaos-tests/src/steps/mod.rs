@@ -195,7 +195,7 @@ pub enum Lane {
 }
 
 impl Lane {
-    /// Whether the steps leave the given cluster unchanged, so that another lane can use it meanwhile.
+    /// Whether a failed step leaves nothing for [`Cluster::restore`] to repair.
     pub fn creates_own_clusters(self) -> bool {
         matches!(
             self,
