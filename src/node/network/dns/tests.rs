@@ -2,7 +2,7 @@ use crate::dns::cache::QueryKey;
 use crate::dns::lookup::{Resolution, resolve};
 use crate::dns::table::Table;
 use crate::dns::wire::{MAX_UDP_PAYLOAD, Reply, Transport, handle, parse_response};
-use crate::interface::{Affinity, Endpoint, Protocol, ServiceEntry, ServicePort, ServiceUpdate};
+use crate::interface::{Affinity, Endpoint, Protocol, ServiceEntry, ServiceKey, ServicePort, ServiceUpdate};
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use proptest::prelude::*;
@@ -438,4 +438,45 @@ fn pods_behind_a_cluster_ip_have_ptr_records() {
 #[test]
 fn external_name_service_has_no_port_names() {
     assert_eq!(summarize(&table(), "_sql._tcp.outside.shop.svc.cluster.local.", RecordType::SRV), "NXDomain");
+}
+
+/// Everything that lookups read of the Services.
+fn contents(table: &Table, keys: &[ServiceKey]) -> String {
+    let ips = (0..3).flat_map(|last| [Ipv4Addr::new(10, 96, 1, last), Ipv4Addr::new(10, 244, 1, last)]);
+    let owners: Vec<Vec<&ServiceEntry>> = ips.map(|ip| table.owners(ip.into()).collect()).collect();
+    let services: Vec<_> =
+        keys.iter().map(|key| (table.has_namespace(&key.0), table.service(&key.0, &key.1))).collect();
+
+    format!("{} {services:?} {owners:?}", table.serves_clusterset())
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
+    #[test]
+    fn following_changes_gives_the_table_of_a_rebuild(
+        steps in prop::collection::vec((0..6_u8, 0..4_usize, 0..3_u8, 0..3_u8), 1..40),
+    ) {
+        let import = raftsman_api::clusterset::derived_name("web");
+        let keys = [("shop", "web"), ("shop", "db"), ("blog", "web"), ("blog", import.as_str())]
+            .map(|(namespace, name)| (namespace.to_owned(), name.to_owned()));
+        let mut services: [Option<Arc<ServiceEntry>>; 4] = Default::default();
+        let mut followed = Table::default();
+
+        for (operation, number, cluster_ip, pod_ip) in steps {
+            let key = keys[number].clone();
+            let mut service = ServiceEntry { namespace: key.0.clone(), ..entry(&key.1, &[]) };
+            service.cluster_ips.extend((cluster_ip > 0).then_some(std::net::IpAddr::from([10, 96, 1, cluster_ip])));
+            service.external_name = (operation == 3).then(|| "example.com".to_owned());
+            service.ports[0].endpoints = vec![endpoint(0, None, true), endpoint(pod_ip, None, true)];
+            services[number] = (operation > 1).then(|| Arc::new(service));
+
+            let all = ServiceUpdate::All(services.iter().flatten().cloned().collect());
+            let changed = ServiceUpdate::Changed(vec![(key, services[number].clone())]);
+            followed.update(if operation == 0 { all.clone() } else { changed });
+
+            let mut rebuilt = Table::default();
+            rebuilt.update(all);
+            prop_assert_eq!(contents(&followed, &keys), contents(&rebuilt, &keys));
+        }
+    }
 }
