@@ -1,6 +1,8 @@
 use super::ResourceQuotaController;
+use proptest::prelude::*;
 use raftsman_apimachinery::value::{At, set};
 use raftsman_reconciler::Controller;
+use raftsman_reconciler::objects::{CONFIG_MAPS, PODS};
 use raftsman_reconciler::testing::Cluster;
 use raftsman_state::Key;
 use serde_json::{Value, json};
@@ -128,4 +130,44 @@ fn only_changes_that_affect_usage_queue_quotas() {
     cluster.remove(&map);
     assert_eq!(affected(&cluster), ["q"]);
     assert!(!cluster.json(&pod).text("status.phase").is_empty());
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
+    /// [`settle`] compares the cache with a recount.
+    #[test]
+    fn following_changes_gives_the_usage_of_a_recount(
+        steps in prop::collection::vec((0..10_u8, 0..3_usize, 0..3_usize, any::<bool>()), 1..50),
+    ) {
+        let limits = [json!({"pods": "9", "cpu": "9"}), json!({"cpu": "9", "configmaps": "9"}), json!({"count/pods": "9"})];
+        let mut cluster = Cluster::default();
+        let quotas = ResourceQuotaController::default();
+        let key = cluster.put(quota("q", limits[0].clone())).key.clone();
+        settle(&mut cluster, &quotas, &key);
+
+        for (operation, number, variant, is_planned) in steps {
+            let name = format!("o{number}");
+            let mut object = pod(&name, ["100m", "1", "2"][variant]);
+            set(&mut object, "spec.nodeName", "n");
+            set(&mut object, "status.phase", if operation == 2 { "Succeeded" } else { "Running" });
+            let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "namespace": "x"}});
+            let resource = if variant == 0 { &*CONFIG_MAPS } else { &*PODS };
+
+            match operation {
+                0..=2 => drop(cluster.put(object)),
+                3 => cluster.delete(object, None, None),
+                4 => drop(cluster.put(map)),
+                5 | 6 => cluster.remove(&Key::new(resource, "x", &name)),
+                7 => cluster.compact(resource),
+                8 => cluster.advance(20),
+                _ => cluster.edit(&key, |quota| quota["spec"]["hard"] = limits[variant].clone()),
+            }
+
+            if is_planned {
+                settle(&mut cluster, &quotas, &key);
+            }
+        }
+
+        settle(&mut cluster, &quotas, &key);
+    }
 }
