@@ -327,7 +327,7 @@ fn following_changes_finds_what_a_full_pass_does_and_judges_only_them() {
         let mut random = SplitMix64::new(seed);
         let mut world = World::new();
 
-        for _ in 0..60 {
+        for step in 0..60 {
             let name = format!("x{}", random.next_u64() % 4);
             let object = match random.next_u64() % 7 {
                 0 => node(&name, "True"),
@@ -342,7 +342,13 @@ fn following_changes_finds_what_a_full_pass_does_and_judges_only_them() {
             if random.next_u64().is_multiple_of(4) {
                 world.cluster.remove(&key);
             }
-            assert_eq!(world.sync(), 1, "seed {seed}");
+
+            if step % 3 == 2 {
+                world.cluster.compact(&key.resource);
+                world.sync();
+            } else {
+                assert_eq!(world.sync(), 1, "seed {seed}");
+            }
         }
 
         let followed = world.after(30);
