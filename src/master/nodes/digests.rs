@@ -140,6 +140,47 @@ pub(crate) async fn precompute(store: &dyn Store) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use raftsman_state::Body;
+    use raftsman_util::splitmix::SplitMix64;
+    use serde_json::json;
+
+    /// Each part that can hold a reference varies alone, and so does one that cannot.
+    fn pod_json([secret, claim, mirror, phase]: [bool; 4]) -> String {
+        let annotations = if mirror { json!({ "kubernetes.io/config.mirror": "hash" }) } else { json!({}) };
+        let container = json!({ "name": "c", "envFrom": [{ "secretRef": { "name": format!("secret-{secret}") } }] });
+
+        let pod = json!({
+            "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "p", "annotations": annotations },
+            "spec": { "containers": [container], "resourceClaims": [{ "name": "gpu", "resourceClaimTemplateName": "t" }] },
+            "status": {
+                "phase": if phase { "Running" } else { "Pending" },
+                "resourceClaimStatuses": [{ "name": "gpu", "resourceClaimName": format!("claim-{claim}") }],
+            },
+        });
+        pod.to_string()
+    }
+
+    #[test]
+    fn following_a_pods_versions_gives_the_digest_of_a_fresh_read() {
+        let key = Key::new(&Resource::from("pods"), "x", "p");
+        let mut random = SplitMix64::new(0);
+        let mut parts = [false; 4];
+        let mut previous: Option<PodDigest> = None;
+
+        for revision in 1..200 {
+            parts[random.below(4) as usize] ^= true;
+
+            // Two objects, because each keeps its first digest.
+            let body = Body::plain(pod_json(parts));
+            let pod = Object::new(key.clone(), Arc::default(), &body, revision);
+            let copy = Object::new(key.clone(), Arc::default(), &body, revision);
+
+            let followed = PodDigest::of(&pod, previous.as_ref());
+            let fresh = PodDigest::of(&copy, None);
+            assert_eq!((followed.digest, &followed.references), (fresh.digest, &fresh.references), "{parts:?}");
+            previous = Some(followed.clone());
+        }
+    }
 
     #[test]
     fn unused_lists_are_evicted_and_used_ones_stay_shared() {
