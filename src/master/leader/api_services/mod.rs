@@ -18,8 +18,9 @@ use raftsman_pki::HostCredentials;
 use raftsman_reconciler::{Action, Clock as _, ExecuteError, Executor, SystemClock};
 use raftsman_resources::kind::Subresource;
 use raftsman_state::store::Members;
-use raftsman_state::{Key, Object, Resource, View};
+use raftsman_state::{Change, Key, Object, Resource, View};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -27,8 +28,10 @@ use tokio::sync::watch;
 pub(super) const CONTROLLER: &str = "apiservice-status-available-controller";
 pub(super) const API_SERVICES: &str = "apiregistration.k8s.io/apiservices";
 const FAILED_CHECK_REASON: &str = "FailedDiscoveryCheck";
+const SERVICES: &str = "services";
+const ENDPOINT_SLICES: &str = "discovery.k8s.io/endpointslices";
 /// APIServices, the CRDs that get one, and the resources that locate their servers.
-const WATCHED: &[&str] = &[API_SERVICES, raftsman_resources::crd::CRDS, "services", "discovery.k8s.io/endpointslices"];
+const WATCHED: &[&str] = &[API_SERVICES, raftsman_resources::crd::CRDS, SERVICES, ENDPOINT_SLICES];
 const RESYNC_INTERVAL: Duration = Duration::from_secs(10);
 /// An APIService refuses requests while its check fails, so that is repeated sooner.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -52,6 +55,7 @@ impl ApiServices {
     /// Runs until leadership ends.
     pub async fn run(self) {
         let mut credentials = self.credentials.subscribe();
+        let mut members = self.members.clone();
         loop {
             // The checks of a partitioned leader fail, so they count only if it had a quorum throughout.
             while self.api.store().confirm_leadership().await.is_err() {
@@ -61,7 +65,7 @@ impl ApiServices {
             let started = self.clock.mono();
             let view = self.api.store().view();
             let pems = credentials.borrow_and_update().clone();
-            let mut plan = Vec::from_iter(authentication_config_map(&view, &self.members.borrow(), &pems.ca));
+            let mut plan = Vec::from_iter(authentication_config_map(&view, &members.borrow_and_update(), &pems.ca));
             plan.extend(local::plan(&view, &self.api.kinds(&view)));
 
             let now = time::format_seconds(jiff::Timestamp::now());
@@ -90,10 +94,13 @@ impl ApiServices {
             let interval = if all_passed { RESYNC_INTERVAL } else { RETRY_INTERVAL };
 
             tokio::time::sleep(MIN_SYNC_INTERVAL).await;
-            let changed = tables::changed(&**self.api.store(), WATCHED, &view);
+            let servers: BTreeSet<Key> = checks.iter().map(|(object, _)| service_key(object)).collect();
+            let is_relevant = move |change: &Change| affects_sync(change, &servers);
+            let changed = tables::changed_where(&**self.api.store(), WATCHED, &view, is_relevant);
             drop(view);
             tokio::select! {
                 () = changed => {}
+                Ok(()) = members.changed() => {}
                 Ok(()) = credentials.changed() => {}
                 () = tokio::time::sleep(interval) => {}
             }
@@ -103,6 +110,27 @@ impl ApiServices {
     async fn has_quorum_since(&self, started: Duration) -> bool {
         self.api.store().confirm_leadership().await.is_ok()
             && self.heartbeats.quorum_since(self.clock.mono()) <= started
+    }
+}
+
+/// The Service that an aggregated APIService names.
+fn service_key(api_service: &Object) -> Key {
+    let json: Value = serde_json::from_slice(&api_service.json()).unwrap_or_default();
+    Key::new(&Resource::from(SERVICES), json.text("spec.service.namespace"), json.text("spec.service.name"))
+}
+
+/// Whether a sync reads this change of a [`WATCHED`] resource. `servers` are the Services of the aggregated APIServices.
+fn affects_sync(change: &Change, servers: &BTreeSet<Key>) -> bool {
+    let key = change.key();
+
+    match key.resource.as_str() {
+        SERVICES => servers.contains(key),
+        ENDPOINT_SLICES => {
+            let slices = change.previous.iter().chain([&change.object]);
+            let mut names = slices.filter_map(|slice| slice.meta.label("kubernetes.io/service-name"));
+            names.any(|name| servers.contains(&Key::new(&Resource::from(SERVICES), key.namespace(), name)))
+        }
+        _ => true,
     }
 }
 
@@ -169,8 +197,46 @@ fn authentication_config_map(view: &View, members: &Members, ca: &str) -> Option
 #[cfg(test)]
 mod tests {
     use super::*;
+    use raftsman_reconciler::testing::Cluster;
     use raftsman_state::Body;
     use raftsman_state::store::MemberInfo;
+
+    #[test]
+    fn only_the_services_of_api_services_start_a_sync() {
+        let mut cluster = Cluster::default();
+        let api_service = json!({
+            "apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService", "metadata": { "name": "v1.example.com" },
+            "spec": { "service": { "namespace": "x", "name": "server" } },
+        });
+        let servers = BTreeSet::from([service_key(&cluster.put(api_service.clone()))]);
+
+        let service = |namespace: &str, name: &str| {
+            let metadata = json!({ "namespace": namespace, "name": name });
+            json!({ "apiVersion": "v1", "kind": "Service", "metadata": metadata })
+        };
+        let slice = |namespace: &str, service: &str| {
+            let labels = json!({ "kubernetes.io/service-name": service });
+            let metadata = json!({ "namespace": namespace, "name": "slice", "labels": labels });
+            json!({ "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": metadata })
+        };
+
+        for (object, expected) in [
+            (api_service, true),
+            (service("x", "server"), true),
+            (service("x", "web"), false),
+            (service("y", "server"), false),
+            (slice("y", "server"), false),
+            (slice("x", "web"), false),
+            (slice("x", "server"), true),
+            // The slice leaves the server's Service.
+            (slice("x", "web"), true),
+        ] {
+            let key = cluster.put(object).key.clone();
+            let view = cluster.view();
+            let change = view.changes_after(&key.resource, 0).unwrap().last().unwrap();
+            assert_eq!(affects_sync(change, &servers), expected, "{key}");
+        }
+    }
 
     #[test]
     fn only_a_change_to_unavailable_is_an_outage() {
