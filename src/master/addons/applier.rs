@@ -2,7 +2,7 @@
 
 use crate::catalog::{Catalog, content_key};
 use crate::inventory::{self, Applied};
-use crate::plan::{Manifest, plan};
+use crate::plan::{Inputs, Manifest, plan};
 use crate::records::{self, RecordError};
 use raftsman_apimachinery::manifest::DocumentError;
 use raftsman_apimachinery::status::Status;
@@ -10,13 +10,11 @@ use raftsman_apimachinery::value::At as _;
 use raftsman_apiserver::write::{
     Api, Caller, DeleteOptions, FieldValidation, Preconditions, Propagation, Target, WriteOptions,
 };
-use raftsman_master_base::encrypted::ADDONS;
 use raftsman_master_base::{LeaderStatus, tables};
-use raftsman_resources::crd::CRDS;
 use raftsman_state::store::Members;
-use raftsman_state::{Compare, Key, Op, View};
+use raftsman_state::{Change, Compare, Key, Op, View};
 use raftsman_util::panic_guard::{Panicked, try_catch_blocking};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -85,7 +83,7 @@ struct Failure {
 #[derive(Default)]
 struct Synced {
     warnings: Vec<String>,
-    resources: BTreeSet<String>,
+    inputs: Inputs,
     next_sync: Option<Instant>,
 }
 
@@ -115,8 +113,11 @@ impl AddonApplier {
             self.report(synced.warnings);
             sleep(MIN_SYNC_INTERVAL).await;
 
-            let resources: Vec<&str> = synced.resources.iter().map(String::as_str).chain([ADDONS, CRDS]).collect();
-            let changed = tables::changed(&**self.api.store(), &resources, &view);
+            let inputs = synced.inputs;
+            let resources = inputs.resources();
+            let resources: Vec<&str> = resources.iter().map(String::as_str).collect();
+            let is_relevant = move |change: &Change| inputs.is_altered_by(change);
+            let changed = tables::changed_where(&**self.api.store(), &resources, &view, is_relevant);
             drop(view);
 
             tokio::select! {
@@ -171,7 +172,7 @@ impl AddonApplier {
 
         warnings.extend(plan.duplicates.into_iter().chain(self.catalog.missing_copies(&members)));
         let next_sync = self.failures.values().map(|failure| failure.retry_at).chain(next_sync).min();
-        Ok(Synced { warnings, resources: plan.resources, next_sync })
+        Ok(Synced { warnings, inputs: plan.inputs, next_sync })
     }
 
     async fn load(&mut self, view: &View, catalog: Catalog) -> Result<(), SyncError> {

@@ -4,9 +4,10 @@ use crate::inventory::{Applied, Inventory};
 use crate::records::hash;
 use raftsman_apimachinery::manifest::{self, Document, DocumentError};
 use raftsman_apiserver::write::Target;
+use raftsman_master_base::encrypted::ADDONS;
 use raftsman_resources::crd::CRDS;
 use raftsman_resources::registry::Kinds;
-use raftsman_state::{Key, Object, View};
+use raftsman_state::{Change, Key, Object, View};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -60,8 +61,34 @@ pub(crate) struct Plan<'a> {
     /// Manifests of kinds that are not served. Each may be a misspelling of an applied object, so they suspend pruning.
     pub unresolved: Vec<String>,
     pub duplicates: Vec<String>,
-    /// The resources whose changes affect this plan.
-    pub resources: BTreeSet<String>,
+    pub inputs: Inputs,
+}
+
+/// The objects that a plan has read, besides the add-ons' own records and the CRDs.
+#[derive(Debug, Default)]
+pub(crate) struct Inputs {
+    /// Objects with a manifest. Only their existence and UID are read.
+    desired: BTreeSet<Key>,
+    /// Objects of the inventory without a manifest.
+    leftover: BTreeSet<Key>,
+}
+
+impl Inputs {
+    /// The resources whose changes can affect the plan.
+    pub fn resources(&self) -> BTreeSet<String> {
+        let resources = self.desired.iter().chain(&self.leftover).map(|key| key.resource.as_str());
+        resources.chain([ADDONS, CRDS]).map(str::to_owned).collect()
+    }
+
+    pub fn is_altered_by(&self, change: &Change) -> bool {
+        let key = change.key();
+        let is_same_object =
+            !change.deleted && change.previous.as_ref().is_some_and(|old| old.meta.uid == change.object.meta.uid);
+
+        [ADDONS, CRDS].contains(&key.resource.as_str())
+            || self.leftover.contains(key)
+            || (!is_same_object && self.desired.contains(key))
+    }
 }
 
 pub(crate) fn plan<'a>(view: &View, kinds: &Kinds, manifests: &'a [Manifest], inventory: &'a Inventory) -> Plan<'a> {
@@ -84,6 +111,7 @@ pub(crate) fn plan<'a>(view: &View, kinds: &Kinds, manifests: &'a [Manifest], in
             Some(target) => plan.prune.push((target, applied)),
             None => plan.release.push(applied),
         }
+        plan.inputs.leftover.insert(key.clone());
     }
 
     for (key, mut definitions) in desired {
@@ -102,7 +130,7 @@ pub(crate) fn plan<'a>(view: &View, kinds: &Kinds, manifests: &'a [Manifest], in
             Some(applied) => plan.moved.push(Applied { file: manifest.file.clone(), ..applied.clone() }),
             None => plan.apply.push((target, manifest)),
         }
-        plan.resources.insert(key.resource.to_string());
+        plan.inputs.desired.insert(key);
     }
 
     plan.apply.sort_by_key(|(target, _)| !APPLIED_FIRST.contains(&target.resource().as_str()));
@@ -123,4 +151,47 @@ fn is_prunable(object: &Object, applied: &Applied) -> bool {
         && *object.meta.uid == *applied.uid
         && !NEVER_PRUNED.contains(&applied.resource.as_str())
         && serde_json::from_slice(&object.json()).is_ok_and(allows_pruning)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use raftsman_state::{Body, Resource};
+    use std::sync::Arc;
+
+    #[test]
+    fn only_changes_that_a_plan_reads_alter_its_inputs() {
+        let text = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: desired}\n";
+        let manifests = Manifest::parse_file("a.yaml", text).unwrap();
+        let leftover = Applied {
+            resource: "secrets".to_owned(),
+            namespace: "default".to_owned(),
+            name: "leftover".to_owned(),
+            uid: String::new(),
+            created: true,
+            file: "a.yaml".to_owned(),
+            hash: String::new(),
+        };
+        let inventory = Inventory::from([(leftover.object_key(), leftover)]);
+
+        let inputs = plan(&View::default(), Kinds::built_in(), &manifests, &inventory).inputs;
+        assert_eq!(inputs.resources(), BTreeSet::from([ADDONS, CRDS, "configmaps", "secrets"].map(str::to_owned)));
+
+        for (resource, name, expected) in [
+            ("configmaps", "desired", [true, false, true]),
+            ("configmaps", "other", [false; 3]),
+            ("secrets", "leftover", [true; 3]),
+            (ADDONS, "any", [true; 3]),
+            (CRDS, "any", [true; 3]),
+        ] {
+            let key = Key::new(&Resource::from(resource), "default", name);
+            let object = Arc::new(Object::new(key, Arc::default(), &Body::plain("{}"), 1));
+            let creation = Change { revision: 1, object: object.clone(), previous: None, deleted: false };
+            let update = Change { previous: Some(object), ..creation.clone() };
+            let deletion = Change { deleted: true, ..update.clone() };
+
+            let altered = [creation, update, deletion].map(|change| inputs.is_altered_by(&change));
+            assert_eq!(altered, expected, "{resource} {name}");
+        }
+    }
 }
