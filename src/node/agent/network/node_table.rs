@@ -36,16 +36,20 @@ pub(super) struct Altered {
 }
 
 impl NodeTable {
-    /// Build a new one when the Node `own` changes.
     pub fn new(cache: &ObjectCache, own: &str) -> Self {
-        let own_network = cache.node(own).and_then(|node| private_network(node)).map(str::to_owned);
+        let own_network = network_of(cache, own).map(str::to_owned);
         let mut table = Self { own: own.to_owned(), own_network, entries: BTreeMap::new() };
 
         table.entries = cache.nodes().map(|(name, node)| (name.clone(), table.entry(name, node))).collect();
         table
     }
 
-    /// Reads another node again.
+    /// Whether a new table must be built. This node's private network is all that other nodes' entries read of it.
+    pub fn is_outdated(&self, cache: &ObjectCache) -> bool {
+        network_of(cache, &self.own) != self.own_network.as_deref()
+    }
+
+    /// Reads one node again.
     pub fn update(&mut self, cache: &ObjectCache, name: &str) -> Altered {
         let old = self.entries.remove(name).unwrap_or_default();
         let new = cache.node(name).map(|node| self.entry(name, node));
@@ -98,10 +102,15 @@ impl NodeTable {
     }
 }
 
+fn network_of<'a>(cache: &'a ObjectCache, name: &str) -> Option<&'a str> {
+    private_network(cache.node(name)?)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use raftsman_api::backend::HOST_ADDRESSES_ANNOTATION;
+    use raftsman_api::nat::PRIVATE_NETWORK_LABEL;
     use rand::rngs::StdRng;
     use rand::{RngExt as _, SeedableRng as _};
     use serde_json::{Value, json};
@@ -111,7 +120,10 @@ mod tests {
         let mut choose = |usual: &'static str, other: &'static str| if rng.random_bool(0.8) { usual } else { other };
 
         json!({
-            "metadata": { "annotations": { HOST_ADDRESSES_ANNOTATION: choose("192.0.2.1", "192.0.2.2") } },
+            "metadata": {
+                "labels": { PRIVATE_NETWORK_LABEL: choose("", "office") },
+                "annotations": { HOST_ADDRESSES_ANNOTATION: choose("192.0.2.1", "192.0.2.2") },
+            },
             "spec": { "podCIDR": choose("10.244.1.0/24", "10.244.2.0/24") },
             "status": {
                 "addresses": [{ "type": choose("InternalIP", "ExternalIP"), "address": choose("10.89.0.11", "10.89.0.12") }],
@@ -142,7 +154,7 @@ mod tests {
             let mut pending = Vec::new();
 
             for step in 0..200 {
-                let name = (String::new(), format!("n{}", rng.random_range(1..4)));
+                let name = (String::new(), format!("n{}", rng.random_range(0..4)));
                 if rng.random_bool(0.1) {
                     cache.delete("nodes", &name);
                 } else {
@@ -150,7 +162,7 @@ mod tests {
                 }
                 pending.push(name.1);
 
-                if rng.random_bool(0.1) {
+                if table.is_outdated(&cache) || rng.random_bool(0.1) {
                     let rebuilt = NodeTable::new(&cache, "n0");
                     apply(&mut applied_peers, rebuilt.peers_named(table.differing_peers(&rebuilt).collect()));
                     applied_addresses = addresses(&rebuilt);
@@ -195,5 +207,19 @@ mod tests {
         cache.put("nodes", &name, node.to_string().as_bytes()).unwrap();
 
         assert_eq!(table.update(&cache, "n1"), Altered::default());
+    }
+
+    #[test]
+    fn only_its_own_private_network_outdates_the_table() {
+        let mut cache = ObjectCache::default();
+        let table = NodeTable::new(&cache, "n0");
+
+        for (name, label, expected) in
+            [("n1", PRIVATE_NETWORK_LABEL, false), ("n0", "rack", false), ("n0", PRIVATE_NETWORK_LABEL, true)]
+        {
+            let node = json!({ "metadata": { "labels": { label: "office" } } });
+            cache.put("nodes", &(String::new(), name.to_owned()), node.to_string().as_bytes()).unwrap();
+            assert_eq!(table.is_outdated(&cache), expected, "{name} {label}");
+        }
     }
 }

@@ -52,11 +52,12 @@ pub struct ReconcilerContext {
 /// Reconciles the node's network with the cluster state.
 pub struct NetworkReconciler {
     context: ReconcilerContext,
-    /// It is built again whenever `config_dirty` is set, and so at every resync.
     nodes: NodeTable,
+    /// `nodes` must be built again: at the start and at every resync.
+    nodes_dirty: bool,
     /// The masters that `reserved` reflects.
     reserved_masters: Vec<String>,
-    /// Another node's addresses changed.
+    /// A node's addresses changed.
     addresses_dirty: bool,
     reserved: Reserved,
     service_cidrs: ServiceCidrs,
@@ -110,6 +111,7 @@ impl NetworkReconciler {
             localhost_ports: LocalhostPorts::new(context.config.address),
             context,
             nodes: NodeTable::default(),
+            nodes_dirty: true,
             reserved_masters: Vec::new(),
             addresses_dirty: false,
             reserved: Reserved::default(),
@@ -156,6 +158,7 @@ impl NetworkReconciler {
                 Ok(()) = used_ports.changed() => self.config_dirty = true,
                 services = self.reconnection.expire() => self.dirty_services.extend(services),
                 _ = resync.tick() => {
+                    self.nodes_dirty = true;
                     self.config_dirty = true;
                     // A new address or route of the host may conflict with another cluster, which must be reported.
                     self.remote_clusters.take_if(|remote| !remote.clusters.is_empty());
@@ -196,10 +199,7 @@ impl NetworkReconciler {
 
     fn update_node(&mut self, name: &str) {
         // Every step reads this node's own.
-        if name == self.context.config.name {
-            self.config_dirty = true;
-            return;
-        }
+        self.config_dirty |= name == self.context.config.name;
 
         let altered = self.nodes.update(&self.context.cache.read(), name);
         self.dirty_peers.extend(altered.peers.then(|| name.to_owned()));
@@ -244,11 +244,20 @@ impl NetworkReconciler {
         self.reserved = reserved;
     }
 
+    fn rebuild_nodes_if_due(&mut self) {
+        let cache = self.context.cache.read();
+        if !std::mem::take(&mut self.nodes_dirty) && !self.nodes.is_outdated(&cache) {
+            return;
+        }
+
+        let nodes = NodeTable::new(&cache, &self.context.config.name);
+        self.dirty_peers.extend(self.nodes.differing_peers(&nodes));
+        self.nodes = nodes;
+    }
+
     async fn reconcile(&mut self) -> bool {
         if self.config_dirty {
-            let nodes = NodeTable::new(&self.context.cache.read(), &self.context.config.name);
-            self.dirty_peers.extend(self.nodes.differing_peers(&nodes));
-            self.nodes = nodes;
+            self.rebuild_nodes_if_due();
         }
 
         self.update_reserved();
