@@ -19,7 +19,7 @@ use raftsman_apimachinery::selector::Selector;
 use raftsman_reconciler::index::{LabelIndex, SelectorIndex};
 use raftsman_reconciler::objects::{self, CONTROLLER_REVISIONS, DAEMON_SETS, NODES, PODS};
 use raftsman_reconciler::subject::Subject;
-use raftsman_reconciler::{Controller, Now, Plan, TypeMeta, WorkKey, ownership, selector};
+use raftsman_reconciler::{Controller, Now, Plan, PodSummary, TypeMeta, WorkKey, ownership, pods, selector};
 use raftsman_state::{Change, Object, Resource, View};
 use std::sync::Arc;
 
@@ -87,6 +87,16 @@ fn affected_by_node(change: &Change, view: &View) -> Vec<WorkKey> {
     view.list(&DAEMON_SETS, None).filter(is_affected).map(|set| set.key.clone()).collect()
 }
 
+/// Whether a plan, which visits all of the set's nodes, reads this change of a pod. Most status updates alter nothing.
+fn is_read_by_plan(change: &Change) -> bool {
+    let pod = PodSummary::of(&change.object);
+    let is_retargeted =
+        change.previous.as_ref().is_some_and(|old| PodSummary::of(old).required_node != pod.required_node);
+
+    // A terminated pod's phase and annotations decide its backoff.
+    pods::affects_counts(change) || pods::is_binding(change) || is_retargeted || pod.is_terminal()
+}
+
 impl Controller for DaemonSetController {
     fn name(&self) -> &'static str {
         "daemonset-controller"
@@ -102,7 +112,11 @@ impl Controller for DaemonSetController {
             if change.deleted { Vec::new() } else { vec![change.key().clone()] }
         } else if *resource == *NODES {
             affected_by_node(change, view)
-        } else if *resource == *PODS || *resource == *CONTROLLER_REVISIONS {
+        } else if *resource == *PODS {
+            // Owners first, so that only daemon pods are summarized.
+            let owners = ownership::affected_owners(change, view, &self.sets);
+            if !owners.is_empty() && is_read_by_plan(change) { owners } else { Vec::new() }
+        } else if *resource == *CONTROLLER_REVISIONS {
             ownership::affected_owners(change, view, &self.sets)
         } else {
             Vec::new()

@@ -436,3 +436,33 @@ fn pods_follow_the_labels_of_nodes_without_a_second_scan() {
     assert_eq!(Vec::from_iter(deleted.filter_map(|pod| pod.meta.field("spec.nodeName"))), ["a"]);
     assert_eq!((fixture.pods().len(), controller.nodes.scans()), (3, 1));
 }
+
+#[test]
+fn only_pod_changes_that_the_plan_reads_queue_the_set() {
+    let mut fixture = Fixture::rolling(&["a"], 1, 0);
+    fixture.settle();
+    let key = fixture.pods().remove(0);
+
+    let terms = "spec.affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms";
+    let other_node = json!([{"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["b"]}]}]);
+    let ready = json!([{"type": "Ready", "status": "True", "lastTransitionTime": "2026-01-02T03:04:05Z"}]);
+
+    for (path, value, expected) in [
+        (terms, other_node, true),
+        ("spec.nodeName", json!("b"), true),
+        ("status.podIP", json!("10.244.1.2"), false),
+        ("status.phase", json!("Running"), false),
+        ("metadata.annotations.note", json!("1"), false),
+        ("status.conditions", ready, true),
+        ("metadata.labels.extra", json!("1"), true),
+        ("status.phase", json!("Failed"), true),
+        ("metadata.annotations.note", json!("2"), true),
+    ] {
+        fixture.cluster.edit(&key, |pod| set(pod, path, value));
+
+        let view = fixture.cluster.view();
+        let change = view.changes_after(&PODS, 0).unwrap().last().unwrap();
+        let queued = DaemonSetController::default().affected_keys(change, &view);
+        assert_eq!(queued.contains(&fixture.key), expected, "{path}");
+    }
+}
