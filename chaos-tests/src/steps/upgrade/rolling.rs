@@ -285,16 +285,11 @@ impl<'a> UpgradeTest<'a> {
 
     /// A stopped master does not start with a binary below the cluster level, and says why.
     fn ensure_old_binary_is_refused(&self, master: &str) -> Result<()> {
-        if self.old_level == FEATURE_LEVEL {
-            return Ok(());
-        }
+        // If the new release has not raised the level, only the cap puts the old binary below it.
+        let old = self.old.held_at(self.old_level.min(FEATURE_LEVEL - 1));
 
         let expected = format!("the cluster's level, {FEATURE_LEVEL}");
-        self.old
-            .serve_until_exit(master)?
-            .expect_failure(&expected)
-            .context("the old binary at the new level")
-            .map(drop)
+        old.serve_until_exit(master)?.expect_failure(&expected).context("the old binary at the new level").map(drop)
     }
 
     /// The old release's pods must outlast the masters, which needs the new agent to extend their deadlines.
