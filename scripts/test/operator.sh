@@ -8,12 +8,12 @@ set -euo pipefail
 # shellcheck source=cluster.sh
 . scripts/test/cluster.sh
 
-use_clusters operator hung
+use_clusters operator hung-all
 
 if [[ ${1:-} != --* ]]; then
   check "simulated sequences keep the invariants" raftsman-operator
   check "simulated apps keep the invariants" raftsman-operator --apps --minutes 3 --seed "$RANDOM"
-  check "hung stores and masters stop no pod" chaos-tests/operator/hung-masters.sh
+  run_lanes hung hung
 
   minutes_each=$((${1:-60} / 3))
   check "real tours keep the invariants" raftsman-operator --cluster operator --tours --minutes "$minutes_each" --seed "$RANDOM"

@@ -2,7 +2,9 @@
 
 use super::registry::busybox_archive;
 use crate::cluster::{Cluster, CommandOutput};
+use crate::results::{LOGS, keep_logs};
 use anyhow::{Context, Result};
+use std::path::PathBuf;
 use std::time::Duration;
 
 pub const TIMEOUT: Duration = Duration::from_secs(60);
@@ -30,6 +32,31 @@ pub fn run_up(cluster: &Cluster, flags: &str) -> Result<CommandOutput> {
     cluster.raftsman(&format!("up --name {} --no-sample {images} {flags}", cluster.name))
 }
 
+/// Creates `cluster` as [`up`] does, runs `test`, and removes the cluster whatever the outcome.
+pub fn with_new_cluster(cluster: &Cluster, flags: &str, test: impl FnOnce(&Cluster) -> Result<()>) -> Result<()> {
+    let result = up(cluster, flags).and_then(|()| test(cluster)).with_context(|| describe_failure(cluster));
+    let down = cluster.raftsman(&format!("down --name {}", cluster.name))?.ok();
+
+    result.and(down.map(drop))
+}
+
+/// The cluster is gone when the error is printed, so its state goes into the error, and its logs into a directory.
+fn describe_failure(cluster: &Cluster) -> String {
+    let state = cluster.diagnostics();
+
+    match save_logs(cluster) {
+        Ok(directory) => format!("{state}the hosts' logs are in {}\n", directory.display()),
+        Err(error) => format!("{state}failed to save the logs: {error:#}\n"),
+    }
+}
+
+fn save_logs(cluster: &Cluster) -> Result<PathBuf> {
+    let directory = tempfile::Builder::new().prefix(&format!("raftsman-{}-", cluster.name)).tempdir()?;
+    keep_logs(cluster, directory.path())?;
+
+    Ok(directory.keep().join(LOGS))
+}
+
 impl Federation {
     /// Starts the federation, or restarts and reconnects its hosts. `c` supplies only the binaries and the name.
     pub fn up(c: &Cluster) -> Result<Self> {
@@ -46,7 +73,7 @@ impl Federation {
     /// Runs `test` on a new federation, and removes the federation whatever the outcome.
     pub fn run(c: &Cluster, test: impl FnOnce(&Self) -> Result<()>) -> Result<()> {
         let result = Self::up(c).and_then(|federation| {
-            test(&federation).with_context(|| federation.clusters.each_ref().map(Cluster::diagnostics).join("\n"))
+            test(&federation).with_context(|| federation.clusters.each_ref().map(describe_failure).join("\n"))
         });
         let down = c.raftsman(&format!("down --name {}", hub_name(c)))?.ok();
         result?;

@@ -1,7 +1,7 @@
 //! Joining, health, a member's limits on the hub, leaving, and a hub that loses its leader or its objects.
 
 use super::federation::{Federation, TIMEOUT, up};
-use super::federation_placement::{apply_example, wait_for_replicas};
+use super::federation_placement::{apply_example, grant_shop, wait_for_replicas};
 use crate::cluster::{Cluster, CommandOutput};
 use crate::measurements::Measurements;
 use crate::steps::federation_manual::MANUAL;
@@ -69,9 +69,7 @@ fn check_permissions(hub: &Cluster, member: &Cluster, other: &Cluster) -> Result
 /// The new leader moves its replicas, and places a change.
 fn lose_leader_and_member(federation: &Federation, measurements: &mut Measurements) -> Result<()> {
     let [hub, second, third] = &federation.clusters;
-    for cluster in &federation.clusters {
-        cluster.raftsman("federation grant shop")?.ok()?;
-    }
+    grant_shop(&federation.clusters)?;
     apply_example(hub)?;
 
     up(hub, "--masters 3")?;

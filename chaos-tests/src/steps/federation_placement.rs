@@ -12,14 +12,19 @@ use std::time::{Duration, Instant};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
-const TEMPLATES: &str = "shop-templates";
+pub const TEMPLATES: &str = "shop-templates";
 
-fn on_hub(hub: &Cluster, line: &str) -> Result<String> {
+pub fn on_hub(hub: &Cluster, line: &str) -> Result<String> {
     hub.k(&format!("-n {TEMPLATES} {line}"))
 }
 
-fn field_on_hub(hub: &Cluster, object: &str, path: &str) -> Result<String> {
+pub fn field_on_hub(hub: &Cluster, object: &str, path: &str) -> Result<String> {
     hub.field(&format!("{object} -n {TEMPLATES}"), path)
+}
+
+/// Lets the hub place objects in the namespace `shop` of each cluster.
+pub fn grant_shop<'a>(clusters: impl IntoIterator<Item = &'a Cluster>) -> Result<()> {
+    clusters.into_iter().try_for_each(|cluster| cluster.raftsman("federation grant shop")?.ok().map(drop))
 }
 
 fn policy(name: &str, spec: &Value) -> String {
@@ -70,9 +75,7 @@ fn check_placement(hub: &Cluster, east: &Cluster, west: &Cluster, measurements: 
         east.k("get deployments -A -o name")?.lines().all(|line| !line.ends_with("/web")),
         "applied without a grant"
     );
-    for cluster in all {
-        cluster.raftsman("federation grant shop")?.ok()?;
-    }
+    grant_shop(all)?;
     wait_for_replicas("deployment/web", &all, 2)?;
     on_hub(hub, "wait --for=condition=Ready placementpolicy/web --timeout=60s")?;
     hub.wait(

@@ -121,7 +121,7 @@ pub fn partitioned_node(c: &Cluster, measurements: &mut Measurements) -> Result<
 }
 
 /// Waits until `name` writes another heartbeat.
-fn wait_for_heartbeat(c: &Cluster, log: &HeartbeatLog, name: &str) -> Result<()> {
+pub(super) fn wait_for_heartbeat(c: &Cluster, log: &HeartbeatLog, name: &str) -> Result<()> {
     let now = uptime()?;
     c.wait(&format!("{name} writes heartbeats"), TIMEOUT, || Ok(log.last(name)?.at > now)).map(drop)
 }
@@ -266,7 +266,7 @@ pub(super) fn wait_for_witnesses(c: &Cluster) -> Result<()> {
 }
 
 /// The longest gap between two heartbeats, in seconds.
-fn longest_gap(lines: &[Heartbeat]) -> f64 {
+pub(super) fn longest_gap(lines: &[Heartbeat]) -> f64 {
     lines.windows(2).map(|pair| pair[1].at - pair[0].at).fold(0.0, f64::max)
 }
 

@@ -2,9 +2,9 @@
 
 use crate::cluster::Cluster;
 use crate::measurements::Measurements;
+use crate::steps::federation::with_new_cluster;
 use crate::steps::machine::init_pid;
 use crate::steps::node_loss::manifest;
-use crate::steps::registry::busybox_archive;
 use anyhow::{Context, Result, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -16,14 +16,31 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// Runs `check` on a new cluster of `m1`, which has both roles, and `nodes` more nodes.
 pub(super) fn with_cluster(c: &Cluster, nodes: u8, check: fn(&Cluster) -> Result<()>) -> Result<()> {
     let cluster = Cluster { name: format!("{}-two", c.name), ..c.clone() };
-    let name = &cluster.name;
-    let images = format!("--image-dir /nonexistent --image {}", busybox_archive()?.display());
-    let up = format!("up --name {name} --masters 1 --both-roles --nodes {nodes} --no-sample {images}");
 
-    let result = cluster.raftsman(&up)?.ok().and_then(|_| check(&cluster)).with_context(|| cluster.diagnostics());
-    let down = cluster.raftsman(&format!("down --name {name}"))?.ok();
+    with_new_cluster(&cluster, &format!("--masters 1 --both-roles --nodes {nodes}"), check)
+}
 
-    result.and(down.map(drop))
+/// The processes of a host that has both roles.
+pub(super) struct RoleProcesses {
+    agent: Pid,
+    pub master: Pid,
+}
+
+impl RoleProcesses {
+    pub fn find(c: &Cluster, host: &str) -> Result<Self> {
+        let agent = std::fs::read_to_string(c.dir().join(host).join("pid"))?.trim().parse()?;
+        let master = child_master(agent).with_context(|| format!("the master on {host} has no process"))?;
+
+        Ok(Self { agent: Pid::from_raw(agent), master: Pid::from_raw(master) })
+    }
+}
+
+/// Kills the only container of a pod, and waits until it runs again. It needs no master.
+pub(super) fn restart_container(c: &Cluster, pod_uid: &str) -> Result<()> {
+    let container = init_pid(pod_uid)?;
+    kill(Pid::from_raw(container.try_into()?), Signal::SIGKILL)?;
+
+    c.wait("the agent restarts the container", TIMEOUT, || Ok(init_pid(pod_uid)? != container)).map(drop)
 }
 
 pub fn fail_apart(c: &Cluster, _: &mut Measurements) -> Result<()> {
@@ -39,20 +56,17 @@ fn check_roles(c: &Cluster) -> Result<()> {
 
     let pod = c.ready_pods("app=web")?.into_iter().next().context("no pod")?;
     let uid = c.field(&pod, ".metadata.uid")?;
-    let container = init_pid(&uid)?;
-    let agent: i32 = std::fs::read_to_string(c.dir().join("m1/pid"))?.trim().parse()?;
-    let master = child_master(agent).context("the master has no process")?;
+    let RoleProcesses { agent, master } = RoleProcesses::find(c, "m1")?;
 
-    kill(Pid::from_raw(master), Signal::SIGSTOP)?;
-    kill(Pid::from_raw(container.try_into()?), Signal::SIGKILL)?;
-    c.wait("the agent restarts the container", TIMEOUT, || Ok(init_pid(&uid)? != container))?;
+    kill(master, Signal::SIGSTOP)?;
+    restart_container(c, &uid)?;
     c.wait("the Service responds while the master hangs", TIMEOUT, || c.http(&url).map(|_| true))?;
 
-    kill(Pid::from_raw(master), Signal::SIGKILL)?;
+    kill(master, Signal::SIGKILL)?;
     c.wait("a new master learns of the restart", TIMEOUT, || {
         Ok(c.field(&pod, ".status.containerStatuses[0].restartCount")? == "1")
     })?;
-    ensure!(child_master(agent).is_some(), "the agent did not outlive its master");
+    ensure!(child_master(agent.as_raw()).is_some(), "the agent did not outlive its master");
 
     c.raftsman(&format!("host kill --process --name {} m1", c.name))?.ok()?;
     ensure!(c.k("get nodes --request-timeout=1s").is_err(), "the master outlived its host");

@@ -18,4 +18,4 @@ spec:
   - {group: multicluster.x-k8s.io, resource: serviceexports}
   - {resource: services}
   strategy: Divide
-  rollout: {order: [fed-2], pauseSeconds: 1}
+  rollout: {order: [FIRST_CLUSTER], pauseSeconds: 1}

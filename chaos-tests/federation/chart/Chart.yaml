@@ -1,4 +1,0 @@
-apiVersion: v2
-name: web
-description: An autoscaled web server that knows nothing about federation, for `scripts/test.sh federation`.
-version: 1.0.0
