@@ -1,7 +1,7 @@
 //! Stores and masters that hang for longer than a fencing lease, on three hosts with both roles.
 //!
-//! A fenced pod on each host must keep reaching a Service by its name, which needs the agents, their witnesses, DNS and the
-//! Service rules.
+//! A fenced pod on each host must keep reaching a Service by its name, which needs the agents, their witnesses, DNS and
+//! the Service rules.
 
 use super::federation::with_new_cluster;
 use super::fencing::{longest_gap, wait_for_heartbeat, wait_for_witnesses};
@@ -90,7 +90,14 @@ impl FrozenDisk {
         // Without the mount, fsfreeze would act on the machine's own file system.
         disks.device(host)?;
 
-        let script = r#"trap '' HUP INT PIPE TERM; fsfreeze --freeze "$0" || exit; echo frozen; read -r _; fsfreeze --unfreeze "$0""#;
+        let script = r#"
+            trap '' HUP INT PIPE TERM
+            fsfreeze --freeze "$0" || exit
+            echo frozen
+            read -r _
+            fsfreeze --unfreeze "$0"
+        "#;
+
         let mut command = Command::new("sh");
         command.args(["-c", script]).arg(disks.mount_point(host)).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut disk = Self(command.spawn()?);

@@ -1,4 +1,4 @@
-//! A release that cannot start stops at the first cluster and is rolled back, while the other clusters serve every request.
+//! A broken release stops at the first cluster and is rolled back, while the other clusters serve every request.
 
 use super::shop::Shop;
 use super::{BROKEN_IMAGE, COPY, IMAGE_PATH};

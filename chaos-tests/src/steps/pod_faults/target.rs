@@ -140,8 +140,8 @@ impl<'a> Target<'a> {
         Ok(())
     }
 
-    /// Reads the state on this machine, so it needs neither the agent nor the master. A restart of the container does not
-    /// pass for the end of a pause, because the process must be the first one.
+    /// Reads the state on this machine, so it needs neither the agent nor the master. A restart of the container does
+    /// not pass for the end of a pause, because the process must be the first one.
     pub fn is_in_state(&self, state: ProcessState) -> Result<bool> {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.first_process))
             .context("the container has ended")?;
