@@ -2,7 +2,7 @@
 
 use crate::cluster::{Cluster, CommandOutput};
 use crate::steps::federation::Federation;
-use crate::steps::federation_placement::{TEMPLATES, grant_shop, on_hub};
+use crate::steps::federation_placement::{TEMPLATES, grant_shop, on_hub, wait_for_replicas};
 use anyhow::{Context, Result};
 use serde_json::json;
 use std::process::{Command, Stdio};
@@ -47,6 +47,10 @@ impl<'a> Shop<'a> {
         grant_shop(shop.clusters())?;
         hub.apply(&PLACEMENT.replace("FIRST_CLUSTER", &first.name))?;
         shop.helm(&format!("install web {} --wait --timeout 120s", shop.chart()))?.ok().context("helm install")?;
+
+        // If the hub places the Deployment before Helm has created its autoscaler, one cluster gets the only replica.
+        // The others have just joined, so they get theirs only after the policy's `returnSeconds`.
+        wait_for_replicas("deployment/web", &shop.clusters(), 1)?;
 
         shop.wait_for_policy("Ready")?;
         on_hub(hub, "wait deployment/web --for=condition=Available")?;
