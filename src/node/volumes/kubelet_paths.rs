@@ -9,6 +9,7 @@ use nix::mount::{MsFlags, mount};
 use raftsman_api::volumes::is_built_in;
 use raftsman_node_host::KubeletDir;
 use raftsman_node_objects::cache::ObjectCache;
+use raftsman_runtime::faults::disk::POD_DIRECTORY;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, ErrorKind, Write};
@@ -86,6 +87,13 @@ impl ExposedVolume {
         if !self.is_mount {
             target.parent().map_or(Ok(()), fs::create_dir_all)?;
             return ignore(ErrorKind::AlreadyExists, std::os::unix::fs::symlink(&self.source, &target));
+        }
+
+        // A fault disk recovers as a new file system. A mount of the old one would fail all I/O, and keep its image.
+        // Other volumes are not asked, because a file server may hang.
+        let is_on_fault_disk = self.source.ancestors().any(|directory| directory.ends_with(POD_DIRECTORY));
+        if is_on_fault_disk && raftsman_sys::is_shut_down(&target) {
+            remove_path(&target)?;
         }
         if raftsman_sys::is_mount_point(&target) {
             return Ok(());

@@ -6,6 +6,8 @@ use crate::pod_worker::handle::PodHandle;
 use crate::span::spawn_in_span;
 use crate::spec::{BoundVolumes, Environment};
 use k8s_openapi::api::core::v1::{Container, Pod};
+use parking_lot::RwLock;
+use raftsman_node_objects::cache::ObjectCache;
 use raftsman_node_volumes::{self as volumes, VolumeError, VolumeHost};
 use raftsman_runtime::interface::Pods;
 use raftsman_util::panic_guard::{Panicked, try_catch_blocking};
@@ -24,6 +26,7 @@ pub struct MountResolver {
     handle: Arc<PodHandle>,
     pods: Arc<dyn Pods>,
     volumes: Arc<VolumeHost>,
+    cache: Arc<RwLock<ObjectCache>>,
 
     lookup: Option<SubPathTask>,
 }
@@ -34,6 +37,7 @@ impl MountResolver {
             handle: Arc::clone(handle),
             pods: Arc::clone(&context.pods),
             volumes: Arc::clone(&context.volumes),
+            cache: Arc::clone(&context.cache),
             lookup: None,
         }
     }
@@ -56,6 +60,7 @@ impl MountResolver {
         let paths = paths.clone();
         let dir = self.pods.pod_dir(&self.handle.uid);
         let host = Arc::clone(&self.volumes);
+        let cache = Arc::clone(&self.cache);
         let uid = self.handle.uid.clone();
 
         let work = move || {
@@ -65,6 +70,15 @@ impl MountResolver {
 
             let mounts =
                 volumes::resolve_mounts(&pod, &container, &paths, &dir, |name| env.get(name).map(str::to_owned))?;
+
+            // Resolving the mounts may have recovered a fault disk.
+            if !volumes::fault_disk::of_pod(&dir).is_empty() {
+                let exposed = volumes::exposed_volumes(&pod, &paths, &cache.read());
+                if let Err(error) = host.kubelet_paths.expose(&uid, &exposed) {
+                    tracing::warn!(%error, "failed to expose a recovered volume in the kubelet directory");
+                }
+            }
+
             Ok(BoundVolumes { mounts, devices: volumes::devices(&pod, &container, &paths)? })
         };
         let lookup = self.lookup.insert(spawn_in_span(try_catch_blocking(work)));
