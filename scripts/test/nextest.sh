@@ -5,6 +5,11 @@ set -euo pipefail
 # shellcheck source=common.sh
 . scripts/test/common.sh
 
+if [ $# -eq 0 ] && [ ! -e /proc/sys/net/ipv4/tcp_rto_max_ms ]; then
+  skip "the cap on TCP's retransmission timeout: Linux 6.15 is required"
+  set -- -- --skip tcp_rto::
+fi
+
 status=0
 cargo nextest run --locked --cargo-profile trial --workspace --profile short --no-fail-fast --color never "$@" 2>&1 |
   tee "$STAGE_DIR/log" || status=$?

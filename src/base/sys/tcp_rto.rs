@@ -57,9 +57,9 @@ mod tests {
         let ours = connect();
         let other = connect();
         let (accepted, _) = listener.accept().unwrap();
-        let default = rto_max(&other);
+        let default = rto_max(&other).expect("this test needs Linux 6.15");
         cap_tcp_rto(ours.as_fd());
-        let capped = default.map(|_| MAX_RTO_MS);
-        assert_eq!([&ours, &accepted, &other].map(rto_max), [capped, capped, default]);
+
+        assert_eq!([&ours, &accepted, &other].map(rto_max), [MAX_RTO_MS, MAX_RTO_MS, default].map(Some));
     }
 }
