@@ -66,12 +66,16 @@ list_leftovers() {
   nft list tables | awk -v name="$name" '$3 == "raftsman-" name || $3 == "chaos_" name' || echo "failed to list nftables tables"
 }
 
+# A stage that sets this runs only the steps whose names contain any of the words.
+step_words=()
+
 # run_lanes CLUSTER LANE...: runs end-to-end lanes in turn, and records their counts.
 run_lanes() {
   local lane status summary='^([0-9]+) passed, ([0-9]+) failed, ([0-9]+) skipped$'
   for lane in "${@:2}"; do
     status=0
-    raftsman-e2e "$1" --lane "$lane" | tee "$STAGE_DIR/$lane" | sed --unbuffered '/^[0-9]* passed, /d' || status=$?
+    raftsman-e2e "$1" --lane "$lane" "${step_words[@]}" | tee "$STAGE_DIR/$lane" |
+      sed --unbuffered '/^[0-9]* passed, /d' || status=$?
 
     if [[ $(tail -n 1 "$STAGE_DIR/$lane") =~ $summary ]] && ((status == 0 || BASH_REMATCH[2] > 0)); then
       record "${BASH_REMATCH[@]:1}"

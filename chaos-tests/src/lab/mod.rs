@@ -1,4 +1,4 @@
-//! The test bed: a local cluster with breakable disks, links and clocks, and API clients for it.
+//! The test beds: a local cluster with breakable disks, links and clocks, API clients for it, and machines with sshd.
 
 mod api;
 mod claims;
@@ -10,6 +10,7 @@ mod https;
 mod init_process;
 mod rules;
 mod shell;
+pub(crate) mod ssh;
 mod testbed;
 
 pub use api::{ApiResult, MasterClients, request};

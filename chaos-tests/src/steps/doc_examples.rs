@@ -44,7 +44,7 @@ pub fn examples(c: &Cluster, _: &mut Measurements) -> Result<()> {
 }
 
 /// The fenced code blocks that start with `opening`.
-fn blocks<'a>(text: &'a str, opening: &str) -> Vec<&'a str> {
+pub(super) fn blocks<'a>(text: &'a str, opening: &str) -> Vec<&'a str> {
     text.split(&format!("{opening}\n")).skip(1).filter_map(|rest| rest.split("\n```").next()).collect()
 }
 

@@ -1,9 +1,9 @@
-# Two more hosts on the VM's LAN, for a quorum. They are the namespaces of the end-to-end step `deploy`, with a real sshd and a
+# Two more hosts on the VM's LAN, for a quorum. They are the namespaces of the SSH lab, with a real sshd and a
 # stand-in for systemctl, because three emulated machines would need more CPU than a small build machine has.
 # shellcheck shell=bash disable=SC2154,SC2034
 
 declare -A peers=([m2]=12 [m3]=13)
-peer_scripts=$repo/chaos-tests/src/steps/deploy
+peer_scripts=$repo/chaos-tests/src/lab/ssh
 sshd_tools=${RAFTSMAN_SSHD:-$HOME/.cache/raftsman/sshd}
 
 # start_peer NAME: the peer runs until the FIFO NAME.input is closed, which a daemon holds open.

@@ -1,8 +1,8 @@
 //! `raftsman deploy` on a cluster whose replicated volume already lacks a copy.
 
-use super::machines::Machines;
-use super::{BUSYBOX, DEPLOY, DeployTest, M1, ensure_contains, with_rack};
+use super::{BUSYBOX, DeployTest, M1, with_rack};
 use crate::cluster::Cluster;
+use crate::lab::ssh::{DEPLOY, Forwarding, SshLab, ensure_contains};
 use crate::measurements::Measurements;
 use anyhow::{Result, ensure};
 use std::time::Duration;
@@ -31,19 +31,22 @@ const ISOLATE_COPIES: &str = "nft \"table ip test { chain input { type filter ho
                               tcp dport 6442 drop; tcp sport 6442 drop; }; }\"";
 
 pub fn with_replicated_volume(c: &Cluster, _: &mut Measurements) -> Result<()> {
-    let mut machines = Machines::new()?;
+    let mut lab = SshLab::new(c)?;
     for (name, number) in [("m1", 1), ("n2", 2), ("n3", 3)] {
-        machines.start(name, number, true)?;
-        machines.trust(number)?;
+        lab.start(name, number, Forwarding::Allowed)?;
+        lab.trust(number)?;
     }
-    machines.shell("ip address add 10.0.0.254/24 dev bridge")?;
+    lab.shell("ip address add 10.0.0.254/24 dev bridge")?;
 
-    let test = DeployTest::new(c, machines)?;
+    lab.run_test(|lab| deploy_with_copy_down(&DeployTest { lab }))
+}
+
+fn deploy_with_copy_down(test: &DeployTest<'_>) -> Result<()> {
     test.write_file(&[M1, N2, N3], "")?;
-    test.machines.shell(DEPLOY)?;
+    test.lab.shell(DEPLOY)?;
     test.start_volume()?;
 
-    test.machines.on(3, ISOLATE_COPIES)?;
+    test.lab.on(3, ISOLATE_COPIES)?;
     test.wait_for_volume(&["2/3", "Degraded"])?;
     test.spare_second_copy()?;
 
@@ -52,42 +55,41 @@ pub fn with_replicated_volume(c: &Cluster, _: &mut Measurements) -> Result<()> {
 
 impl DeployTest<'_> {
     fn start_volume(&self) -> Result<()> {
-        self.load_image()?;
-        self.machines.write("volume.yaml", &MANIFEST.replace("IMAGE", BUSYBOX))?;
-        self.kubectl("apply -f volume.yaml")?;
-        self.kubectl("wait --for=condition=Ready pod/user --timeout=120s")?;
+        self.lab.load_image()?;
+        self.lab.write("volume.yaml", &MANIFEST.replace("IMAGE", BUSYBOX))?;
+        self.lab.kubectl("apply -f volume.yaml")?;
+        self.lab.kubectl("wait --for=condition=Ready pod/user --timeout=120s")?;
 
         self.wait_for_volume(&["3/3", "Healthy"])
     }
 
     fn wait_for_volume(&self, expected: &[&str]) -> Result<()> {
-        let check = || ensure_contains(&self.machines.shell("./raftsman volume list")?, expected).map(|()| true);
+        let check = || ensure_contains(&self.lab.shell("raftsman volume list")?, expected);
 
-        self.c.wait(&format!("the volume is {expected:?}"), TIMEOUT, check).map(drop)
+        self.lab.wait(&format!("the volume is {expected:?}"), TIMEOUT, check)
     }
 
     fn spare_second_copy(&self) -> Result<()> {
-        let process = || self.machines.on(2, "cat /run/systemd/raftsman.pid");
+        let process = || self.lab.on(2, "cat /run/systemd/raftsman.pid");
         let before = process()?;
 
         let relabelled = with_rack(N2);
         for hosts in [&[M1, &relabelled, N3][..], &[M1, N3]] {
             self.write_file(hosts, "")?;
-            self.refused(&format!("{DEPLOY} --yes --timeout 2s"), &["claim default/data needs its copy on n2"])?;
+            self.lab.refused(&format!("{DEPLOY} --yes --timeout 2s"), &["claim default/data needs its copy on n2"])?;
             ensure!(process()? == before, "n2 was restarted for {hosts:?}");
         }
         Ok(())
     }
 
     fn destroy_and_keep_copies(&self) -> Result<()> {
-        let volume = self.kubectl("get pvc data -o 'jsonpath={.spec.volumeName}'")?;
+        let volume = self.lab.kubectl("get pvc data -o 'jsonpath={.spec.volumeName}'")?;
 
         self.write_file(&[M1, N2, N3], "")?;
-        self.machines.shell(&format!("{DEPLOY} --destroy --yes"))?;
+        self.lab.shell(&format!("{DEPLOY} --destroy --yes"))?;
 
         for number in 1..=3 {
-            let left =
-                self.machines.on(number, "cd /var/lib/raftsman/node; find . -type f | cut -d/ -f2,3 | sort -u")?;
+            let left = self.lab.on(number, "cd /var/lib/raftsman/node; find . -type f | cut -d/ -f2,3 | sort -u")?;
             ensure!(left.trim() == format!("replicated/{}", volume.trim()), "machine {number} keeps {left:?}");
         }
         Ok(())
