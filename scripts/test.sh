@@ -117,7 +117,7 @@ run_stage tenants scripts/isolate.sh scripts/test/tenants.sh
 run_stage operator scripts/isolate.sh scripts/test/operator.sh "$@"
 run_stage explore scripts/isolate.sh scripts/test/explore.sh "${applications[@]}"
 run_stage networks scripts/isolate.sh scripts/test/networks.sh "${networks[@]}"
-run_stage deploy scripts/isolate.sh chaos-tests/networks/changes.sh "${deploy_steps[@]}"
+run_stage deploy scripts/isolate.sh scripts/test/deploy.sh "${deploy_steps[@]}"
 run_stage federation scripts/isolate.sh scripts/test/federation.sh
 run_stage differential-api scripts/isolate.sh scripts/test/differential.sh
 run_stage differential-controllers scripts/isolate.sh scripts/test/differential_controllers.sh

@@ -20,8 +20,5 @@ fn code_blocks<const COUNT: usize>(text: &str) -> Result<[&str; COUNT]> {
 fn with_cluster(c: &Cluster, suffix: &str, flags: &str, test: impl FnOnce(&Cluster) -> Result<()>) -> Result<()> {
     let cluster = Cluster { name: format!("{:.6}-{suffix}", c.name), ..c.clone() };
 
-    let result = federation::up(&cluster, flags).and_then(|()| test(&cluster)).with_context(|| cluster.diagnostics());
-    let down = cluster.raftsman(&format!("down --name {}", cluster.name))?.ok();
-
-    result.and(down.map(drop))
+    federation::with_new_cluster(&cluster, flags, test)
 }
