@@ -5,6 +5,10 @@
 //!
 //! A namespace's tasks get memory in their order, so that the newest objects are refused. The order has no effect while
 //! all of them fit, and one task can then run alone. Otherwise the namespace's later tasks run again after it.
+//!
+//! Routes claim their hosts before Ingresses and listeners are planned, although they get memory after them. Claims may
+//! therefore take only a part of the limit. Otherwise a namespace with too many routes would lose its certificates, on
+//! which other namespaces' routes and shared hosts depend.
 
 use crate::plan::schedule::Task;
 use std::collections::{BTreeMap, BTreeSet};
@@ -66,9 +70,7 @@ impl MemoryPool {
 
         if !is_within_limit || bytes > self.total - self.all.bytes {
             self.is_exhausted |= is_within_limit;
-            self.over_limit.insert(namespace.to_owned());
-            used.refusals += 1;
-            self.current.refusals += 1;
+            self.refuse(namespace);
             return false;
         }
 
@@ -78,6 +80,13 @@ impl MemoryPool {
             usage.peak_bytes += peak_growth;
         }
         true
+    }
+
+    /// Puts the namespace over its limit, until the running task runs again.
+    pub fn refuse(&mut self, namespace: &str) {
+        self.over_limit.insert(namespace.to_owned());
+        self.namespaces.entry(namespace.to_owned()).or_default().refusals += 1;
+        self.current.refusals += 1;
     }
 
     /// Undoes a charge of the running task.
@@ -122,36 +131,66 @@ impl MemoryPool {
     }
 }
 
-#[derive(Debug, Clone, Copy, Default)]
-struct TaskUsage {
-    rules: Usage,
-    expressions: Usage,
+/// Which claims of a route are charged. Each has its own part of the namespace's limit.
+#[derive(Debug, Clone, Copy)]
+pub enum ClaimScope {
+    /// A quarter, which is more than the claims of all rules that fit.
+    All,
+    /// An eighth, for the hosts that a route names itself, if its other claims do not fit.
+    OwnHosts,
 }
+
+const POOL_COUNT: usize = 4;
+
+/// In the order of [`TableMemory::pools`].
+type TaskUsage = [Usage; POOL_COUNT];
 
 /// The pools of a table, and what each task has taken from them.
 #[derive(Debug, Default)]
 pub struct TableMemory {
     pub rules: MemoryPool,
     pub expressions: MemoryPool,
+    /// These two only limit what claims take from `rules`.
+    all_claims: MemoryPool,
+    own_claims: MemoryPool,
     /// By namespace.
     tasks: BTreeMap<String, BTreeMap<Task, TaskUsage>>,
     has_changed: bool,
 }
 
 impl TableMemory {
-    /// Each pool has `total` bytes.
+    /// Rules and expressions each have `total` bytes.
     pub fn new(total: usize) -> Self {
         let pool = || MemoryPool::new(total / 2, total);
-        Self { rules: pool(), expressions: pool(), ..Self::default() }
+        Self::with_pools(pool(), pool())
+    }
+
+    fn with_pools(rules: MemoryPool, expressions: MemoryPool) -> Self {
+        let all_claims = MemoryPool::new(rules.namespace_limit / 4, usize::MAX);
+        let own_claims = MemoryPool::new(rules.namespace_limit / 8, usize::MAX);
+
+        Self { rules, expressions, all_claims, own_claims, ..Self::default() }
+    }
+
+    fn pools(&self) -> [&MemoryPool; POOL_COUNT] {
+        [&self.rules, &self.expressions, &self.all_claims, &self.own_claims]
+    }
+
+    fn pools_mut(&mut self) -> [&mut MemoryPool; POOL_COUNT] {
+        [&mut self.rules, &mut self.expressions, &mut self.all_claims, &mut self.own_claims]
+    }
+
+    pub fn claims(&mut self, scope: ClaimScope) -> &mut MemoryPool {
+        match scope {
+            ClaimScope::All => &mut self.all_claims,
+            ClaimScope::OwnHosts => &mut self.own_claims,
+        }
     }
 
     /// Empty pools with lower limits, or `None` if all namespaces have fitted.
     pub fn lowered(&self) -> Option<Self> {
-        (self.rules.is_exhausted || self.expressions.is_exhausted).then(|| Self {
-            rules: self.rules.for_next_attempt(),
-            expressions: self.expressions.for_next_attempt(),
-            ..Self::default()
-        })
+        (self.rules.is_exhausted || self.expressions.is_exhausted)
+            .then(|| Self::with_pools(self.rules.for_next_attempt(), self.expressions.for_next_attempt()))
     }
 
     pub fn forget_changes(&mut self) {
@@ -181,9 +220,11 @@ impl TableMemory {
 
     /// Assigns the latest charges to the task. Returns the tasks that must run again, which may include this one.
     pub fn record(&mut self, namespace: &str, task: &Task) -> Vec<Task> {
+        let charges = self.pools_mut().map(|pool| std::mem::take(&mut pool.current));
         let usage = self.tasks.entry(namespace.to_owned()).or_default().entry(task.clone()).or_default();
-        usage.rules.add(std::mem::take(&mut self.rules.current));
-        usage.expressions.add(std::mem::take(&mut self.expressions.current));
+        for (used, charged) in usage.iter_mut().zip(charges) {
+            used.add(charged);
+        }
         self.has_changed = true;
 
         // The task had only what the later ones had left.
@@ -196,7 +237,7 @@ impl TableMemory {
 
     /// Frees and returns the namespace's tasks after this one, if their order matters.
     fn release_later(&mut self, namespace: &str, task: &Task) -> Vec<Task> {
-        let has_room = self.rules.has_room_for_all(namespace) && self.expressions.has_room_for_all(namespace);
+        let has_room = self.pools().iter().all(|pool| pool.has_room_for_all(namespace));
         let Some(tasks) = self.tasks.get_mut(namespace).filter(|_| !has_room) else { return Vec::new() };
 
         let mut later = tasks.split_off(task);
@@ -209,8 +250,9 @@ impl TableMemory {
     }
 
     fn release_usage(&mut self, namespace: &str, usage: TaskUsage) {
-        self.rules.release(namespace, usage.rules);
-        self.expressions.release(namespace, usage.expressions);
+        for (pool, used) in self.pools_mut().into_iter().zip(usage) {
+            pool.release(namespace, used);
+        }
         self.has_changed = true;
     }
 
@@ -223,6 +265,6 @@ impl TableMemory {
     #[cfg(test)]
     pub fn describe(&self) -> String {
         let describe = |pool: &MemoryPool| format!("{} {} {:?}", pool.namespace_limit, pool.all.bytes, pool.namespaces);
-        format!("{}; {}", describe(&self.rules), describe(&self.expressions))
+        self.pools().map(describe).join("; ")
     }
 }

@@ -5,8 +5,10 @@ use crate::plan::gateway::routes::{NamedRoute, route_hosts};
 use crate::plan::gateway::{GatewayState, Gateways, Parent};
 use crate::plan::gateway_api::ObjectReference;
 use crate::plan::hosts::HostPattern;
+use crate::plan::memory::ClaimScope;
 use crate::plan::ownership::{Claim, Claimant, HostKey, HostOwners, REFUSED_REASON, refusal_message};
 use crate::plan::schedule::Task;
+use crate::plan::table::TableBuilder;
 use serde::Deserialize as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -71,19 +73,32 @@ pub(super) fn charged_count(route: NamedRoute<'_>, claims: usize) -> usize {
     claims.saturating_sub(route.object.spec.hostnames.len().max(1))
 }
 
-/// What remains of a route's claims if they do not fit: one for each address and each of its own hostnames, which the quota of
-/// objects covers. Without them its namespace would stop using the address, and lose its hosts there and the right to share them.
-pub(super) fn essential(route: NamedRoute<'_>, mut claims: Vec<Claim>) -> Vec<Claim> {
-    let mut unclaimed: BTreeSet<HostPattern> = route_hosts(route.object).into_iter().collect();
+/// Returns whether the claims fit in the namespace's memory.
+pub(super) fn charge(draft: &mut TableBuilder, route: NamedRoute<'_>, scope: ClaimScope, claims: &[Claim]) -> bool {
+    draft.charge_claims(&route.name.namespace, scope, charged_count(route, claims.len()))
+}
+
+/// What remains of a route's claims if they do not fit: those of its own hostnames, which it may share with other namespaces.
+/// If even these do not fit, each hostname keeps one, which the quota of objects covers.
+pub(super) fn reduced(draft: &mut TableBuilder, route: NamedRoute<'_>, mut claims: Vec<Claim>) -> Vec<Claim> {
+    let mut own_hosts: BTreeSet<HostPattern> = route_hosts(route.object).into_iter().collect();
+
+    retain_hosts(&mut claims, |host| own_hosts.contains(host));
+    if !charge(draft, route, ClaimScope::OwnHosts, &claims) {
+        retain_hosts(&mut claims, |host| own_hosts.remove(host));
+    }
+
+    claims
+}
+
+/// Also keeps the first claim on each address. Without one the namespace would stop using the address, and lose its hosts there.
+fn retain_hosts(claims: &mut Vec<Claim>, mut keeps: impl FnMut(&HostPattern) -> bool) {
     let mut addresses = BTreeSet::new();
 
     claims.retain(|Claim { key, .. }| {
         let is_first_on_address = addresses.insert(Arc::clone(&key.address));
-        unclaimed.remove(&key.host) || is_first_on_address
+        keeps(&key.host) || is_first_on_address
     });
-    claims.shrink_to_fit();
-
-    claims
 }
 
 /// Rejects the listeners for foreign hosts.

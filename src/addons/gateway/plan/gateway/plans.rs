@@ -8,6 +8,7 @@ use crate::plan::gateway::services::ServicePlanner;
 use crate::plan::gateway::tls::ClientCas;
 use crate::plan::gateway::{GatewayState, Gateways, claims, status};
 use crate::plan::gateway_api::RouteKind;
+use crate::plan::memory::ClaimScope;
 use crate::plan::multiset::Multiset;
 use crate::plan::planner::Context;
 use crate::plan::schedule::{Fact, ListenerIndex, ObjectKey, Task};
@@ -82,10 +83,8 @@ impl GatewayPlans {
             context.reads.record(Fact::Gateways);
 
             let claims = claims::of_route(context.cache, &self.gateways, route, context.task);
-            let charged = claims::charged_count(route, claims.len());
-
-            let fits = charged == 0 || context.draft.charge_claims(&key.name.namespace, charged);
-            (if fits { claims } else { claims::essential(route, claims) }, fits)
+            let fits = claims::charge(context.draft, route, ClaimScope::All, &claims);
+            (if fits { claims } else { claims::reduced(context.draft, route, claims) }, fits)
         });
 
         context.schedule.add(Task::RouteRules(key.clone(), kind));
@@ -122,6 +121,10 @@ impl GatewayPlans {
         // Attaching a route also takes memory for each of its hosts.
         let claiming = Task::RouteClaims(kind, key.clone());
         let is_dropped = context.owners.is_dropped(&key.name.namespace, &claiming);
+        if is_dropped {
+            context.draft.omit_rules(&key.name.namespace);
+        }
+
         let route = served(context.cache, kind, key).filter(|_| !is_dropped);
         let plan = route.map(|route| {
             let charged_claims = claims::charged_count(route, context.owners.claim_count(&claiming));

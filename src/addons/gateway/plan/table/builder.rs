@@ -2,7 +2,7 @@
 
 use crate::plan::cache::NamespacedName;
 use crate::plan::hosts::HostPattern;
-use crate::plan::memory::TableMemory;
+use crate::plan::memory::{ClaimScope, TableMemory};
 use crate::plan::ownership::HostAccess;
 use crate::plan::regex_budget::RegexBudget;
 use crate::plan::regex_cache::{ExpressionKey, RegexCache};
@@ -143,9 +143,20 @@ impl TableBuilder {
     }
 
     /// Returns whether so many claims of a route fit in its namespace's memory.
-    pub fn charge_claims(&mut self, namespace: &str, count: usize) -> bool {
+    pub fn charge_claims(&mut self, namespace: &str, scope: ClaimScope, count: usize) -> bool {
+        if count == 0 {
+            return true;
+        }
+
+        let bytes = count * CLAIM_BYTES;
         self.set_namespace(namespace);
-        self.charge(count * CLAIM_BYTES)
+        self.memory.claims(scope).charge(namespace, bytes) && self.charge(bytes)
+    }
+
+    /// Records that the task's rules are left out, so that the namespace is not served without them.
+    pub fn omit_rules(&mut self, namespace: &str) {
+        self.set_namespace(namespace);
+        self.memory.rules.refuse(namespace);
     }
 
     /// Lowers the charge of the task's next `count` entries by that of a claim. A claim thus costs its namespace nothing

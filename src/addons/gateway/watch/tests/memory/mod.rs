@@ -11,6 +11,7 @@ use crate::watch::tests::objects::{ca_config_map, object, secret, service, simpl
 use crate::watch::tests::outcome::find;
 use serde_json::{Value, json};
 use shapes::{foreign_route, gateway_with_named_listeners, numbered};
+use std::sync::Arc;
 
 /// Leaves 2 MiB for a namespace's rules.
 const SMALL_MEMORY: usize = 64 << 20;
@@ -200,13 +201,80 @@ fn a_host_stays_shared_while_its_owners_claims_do_not_fit() {
     replica.put(&last_route);
     replica.plan();
 
-    numbered(200, |number| route_without_rules(&format!("r{number}"), &[])).iter().for_each(|route| replica.put(route));
     replica.put(&simple_ingress("c", "web", "own.test"));
-    replica.plan();
+    exceed_claims(&mut replica);
 
-    assert_eq!(over_limit(&replica), ["b"]);
     assert_eq!(replica.record().owner("", "own.test"), Some("b"));
     assert!(find(&replica.shared.routing(), 80.into(), "own.test", "/").is_some());
+}
+
+/// Gives `b` more claims than its memory holds, by routes that precede all whose names follow `r`.
+fn exceed_claims(replica: &mut Replica) {
+    replica.put(&gateway_with_named_listeners("h"));
+    numbered(200, |number| route_without_rules(&format!("r{number}"), &[])).iter().for_each(|route| replica.put(route));
+
+    replica.plan();
+    assert_eq!(over_limit(replica), ["b"]);
+}
+
+#[test]
+fn a_namespace_keeps_its_certificates_while_its_claims_do_not_fit() {
+    let mut replica = replica(SMALL_MEMORY);
+    let with_tls = |namespace: &str, host: &str| {
+        let mut ingress = simple_ingress(namespace, "web", host);
+        ingress["spec"]["tls"] = json!([{ "hosts": [host], "secretName": "web" }]);
+        ingress
+    };
+
+    let tls = json!({ "certificateRefs": [{ "name": "web" }] });
+    let listener = json!({ "name": "https", "port": 443, "protocol": "HTTPS", "hostname": "gate.test", "tls": tls });
+    replica.put(&object("Gateway", "b", "web", json!({ "gatewayClassName": "ours", "listeners": [listener] })));
+    replica.put(&secret("b", "web", 1));
+    replica.put(&with_tls("b", "ingress.test"));
+    replica.put(&with_tls("a", "default.a.test"));
+    replica.plan();
+
+    let certificates = |replica: &Replica| {
+        let routing = replica.shared.routing();
+        let port = routing.table.port(443).unwrap();
+        let default = port.certificate(None).unwrap();
+
+        ["gate.test", "ingress.test"].map(|host| !Arc::ptr_eq(&port.certificate(Some(host)).unwrap(), &default))
+    };
+    assert_eq!(certificates(&replica), [true, true]);
+
+    exceed_claims(&mut replica);
+    assert_eq!(certificates(&replica), [true, true]);
+}
+
+#[test]
+fn hosts_on_a_second_address_stay_owned_and_shared_while_claims_do_not_fit() {
+    let mut replica = replica(SMALL_MEMORY);
+
+    let all = json!({ "namespaces": { "from": "All" } });
+    let listener = json!({ "name": "http", "port": 1000, "protocol": "HTTP", "allowedRoutes": all });
+    replica.put(&object("Gateway", "a", "second", json!({ "gatewayClassName": "ours", "listeners": [listener] })));
+    replica.put(&gateway_with_named_listeners("h"));
+
+    let second_parent = json!({ "name": "second", "namespace": "a" });
+    let mut last_route = route_without_rules("z", &["one.test", "two.test", "*.named.test"]);
+    last_route["spec"]["parentRefs"].as_array_mut().unwrap().push(second_parent.clone());
+    last_route["metadata"]["annotations"] = json!({ "raftsman.io/share-hosts-with": "c" });
+    replica.put(&last_route);
+    replica.plan();
+
+    for namespace in ["c", "d"] {
+        let spec = json!({ "parentRefs": [second_parent], "hostnames": ["one.test", "two.test"] });
+        replica.put(&tenant(namespace));
+        replica.put(&object("HTTPRoute", namespace, "web", spec));
+    }
+    exceed_claims(&mut replica);
+
+    let record = replica.record();
+    assert_eq!(["one.test", "two.test"].map(|host| record.owner("a/second", host)), [Some("b"); 2]);
+
+    let refused = replica.writes.warnings.iter().filter(|warning| warning.reason == "HostNotOwned");
+    assert_eq!(refused.map(|warning| &warning.object.namespace).collect::<Vec<_>>(), ["d"]);
 }
 
 #[test]
