@@ -9,6 +9,9 @@ use std::time::Duration;
 
 const NAME: &str = "bench";
 
+/// Where cgroup v2 is mounted: alone, or beside v1.
+const CGROUP2_ROOTS: [&str; 2] = ["/sys/fs/cgroup", "/sys/fs/cgroup/unified"];
+
 /// The image loaded on the nodes; it sleeps until it is signalled.
 pub(crate) const PAUSE_IMAGE: &str = "raftsman.local/pause:1";
 
@@ -76,13 +79,13 @@ impl LocalHosts {
     }
 
     /// The CPU time of the cluster's cgroup: all hosts and their pods, including processes that have exited.
+    ///
+    /// Only cgroup v2 counts all of them. On a machine with both versions, v1's `cpuacct` holds the containers alone.
     pub(crate) fn total_cpu_time(&self) -> anyhow::Result<Duration> {
-        let name = self.name;
-        if let Ok(nanos) = std::fs::read_to_string(format!("/sys/fs/cgroup/cpuacct/raftsman/{name}/cpuacct.usage")) {
-            return Ok(Duration::from_nanos(nanos.trim().parse()?));
-        }
+        let root = CGROUP2_ROOTS.into_iter().find(|root| Path::new(root).join("cgroup.controllers").exists());
+        let root = root.context("measuring a local cluster's CPU time needs cgroup v2")?;
 
-        let file = format!("/sys/fs/cgroup/raftsman/{name}/cpu.stat");
+        let file = format!("{root}/raftsman/{}/cpu.stat", self.name);
         let statistics = std::fs::read_to_string(&file).with_context(|| format!("cannot read {file}"))?;
         Ok(Duration::from_micros(status_field(&statistics, "usage_usec")))
     }
