@@ -93,6 +93,12 @@ async fn change_ingress(trial: &Trial<'_>) -> Result<Cost> {
         .api
         .create_all(trial.size, |number| ingress(&format!("other-{number}"), &format!("other-{number}.example")))
         .await?;
+
+    // The gateway writes these statuses one at a time, which can take too little CPU time to be told from rest.
+    let all = format!("{}?labelSelector={JOB_LABEL}", collection_of(&ingress("web", "")));
+    let has_address = |ingress: &Value| ingress["status"]["loadBalancer"]["ingress"].is_array();
+    trial.api.wait_for_list(&all, |ingresses| ingresses.iter().all(has_address)).await?;
+
     let gateway = cluster_ip(&trial.api.get("/api/v1/namespaces/raftsman-gateway/services/gateway").await?)?;
 
     let operation = async |n| {
