@@ -6,7 +6,7 @@ pub mod tutorial;
 
 use crate::cluster::Cluster;
 use crate::steps::federation;
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Result, anyhow};
 
 /// The code of all fenced blocks in `text`. Their number is fixed, so that a new block cannot go untested.
 fn code_blocks<const COUNT: usize>(text: &str) -> Result<[&str; COUNT]> {
