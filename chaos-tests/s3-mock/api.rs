@@ -76,7 +76,9 @@ impl State {
                     .ok_or((StatusCode::RANGE_NOT_SATISFIABLE, "InvalidRange"));
             }
             ("PUT", _, None) => self.store(key, body),
-            ("DELETE", _, None) => drop(self.objects.remove(key)),
+            ("DELETE", _, None) => {
+                self.objects.remove(key);
+            }
             ("POST", _, None) if parameter("uploads").is_some() => {
                 let id = format!("id+/={}", self.requests);
                 self.uploads.insert(id.clone(), BTreeMap::new());
@@ -102,7 +104,9 @@ impl State {
 
                 return Ok(text("<CompleteMultipartUploadResult/>".to_owned()));
             }
-            ("DELETE", _, Some(id)) => drop(self.uploads.remove(id).ok_or(no_upload)?),
+            ("DELETE", _, Some(id)) => {
+                self.uploads.remove(id).ok_or(no_upload)?;
+            }
             _ => return Err((StatusCode::NOT_IMPLEMENTED, "NotImplemented")),
         }
 

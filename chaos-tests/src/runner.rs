@@ -152,8 +152,12 @@ fn caught_up(events: &[Event]) -> bool {
     for event in events {
         match &event.observation {
             Observation::Change { revision, .. } => last = last.max(*revision),
-            Observation::Watching { watcher, after } => drop(progress.insert(*watcher, *after)),
-            Observation::Watched { watcher, revision, .. } => drop(progress.insert(*watcher, *revision)),
+            Observation::Watching { watcher, after } => {
+                progress.insert(*watcher, *after);
+            }
+            Observation::Watched { watcher, revision, .. } => {
+                progress.insert(*watcher, *revision);
+            }
             _ => {}
         }
     }

@@ -164,7 +164,9 @@ async fn inject(fault: Fault, plan: &Plan, world: &Arc<World>, operator: &Arc<Op
             let speed_ppm = rng.range(900_000..1_100_000);
             world.set_clock(target, ClockSkew { forward: Duration::from_millis(forward), speed_ppm });
         }
-        Fault::Wipe => drop(operator.wipe(target)),
+        Fault::Wipe => {
+            operator.wipe(target);
+        }
         Fault::ShutDown => world.shut_down(target).await,
         Fault::Suspend => {
             world.suspend(target);
@@ -177,7 +179,9 @@ async fn inject(fault: Fault, plan: &Plan, world: &Arc<World>, operator: &Arc<Op
             }
         }
         Fault::Leave => members::leave(operator, target),
-        Fault::FlipBit => drop(operator.flip_bit(target, if rng.percent(70) { "log" } else { "state" })),
+        Fault::FlipBit => {
+            operator.flip_bit(target, if rng.percent(70) { "log" } else { "state" });
+        }
         Fault::FullDisk => {
             operator.mark_disk_failed(target);
             inject_disk_faults(operator, target, DiskFaults { full: true, ..DiskFaults::default() }, duration);

@@ -291,9 +291,15 @@ async fn wait_until_serving(
             };
 
             match sim::timeout(Duration::from_secs(15), probe).await {
-                Some(Ok(())) => drop(missing.remove(&id)),
-                Some(Err(error)) => drop(missing.insert(id, error)),
-                None => drop(missing.insert(id, "timed out".into())),
+                Some(Ok(())) => {
+                    missing.remove(&id);
+                }
+                Some(Err(error)) => {
+                    missing.insert(id, error);
+                }
+                None => {
+                    missing.insert(id, "timed out".into());
+                }
             }
         }
 

@@ -54,8 +54,12 @@ impl Check for DeploymentBounds {
             let added = !pods.contains_key(change.name.as_str()) && !change.deleted;
             let before = pods.get(change.name.as_str()).copied();
             match change.deleted {
-                true => drop(pods.remove(change.name.as_str())),
-                false => drop(pods.insert(&change.name, change)),
+                true => {
+                    pods.remove(change.name.as_str());
+                }
+                false => {
+                    pods.insert(&change.name, change);
+                }
             }
             changes += 1;
 

@@ -25,8 +25,12 @@ impl Check for NoDuplicatePods {
         for change in record.pods.iter().filter(|pod| pod.app.starts_with(PROBE_APP_PREFIX)) {
             let pods = active.entry(&change.app).or_default();
             match change.deleted || change.deleting || change.terminated {
-                true => drop(pods.remove(change.uid.as_str())),
-                false => drop(pods.insert(&change.uid, change)),
+                true => {
+                    pods.remove(change.uid.as_str());
+                }
+                false => {
+                    pods.insert(&change.uid, change);
+                }
             }
 
             if pods.len() > 1 && windows.pod_disruption(change.at).is_none() {

@@ -18,8 +18,12 @@ impl Check for WatchersCaughtUp {
         let mut last = 0;
         for event in ranked(&record.events) {
             match event.observation {
-                Observation::Watching { watcher, after } => drop(reached.insert(watcher, after)),
-                Observation::Watched { watcher, revision, .. } => drop(reached.insert(watcher, revision)),
+                Observation::Watching { watcher, after } => {
+                    reached.insert(watcher, after);
+                }
+                Observation::Watched { watcher, revision, .. } => {
+                    reached.insert(watcher, revision);
+                }
                 Observation::Change { revision, .. } => last = last.max(revision),
                 _ => {}
             }

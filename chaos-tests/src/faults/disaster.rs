@@ -124,7 +124,9 @@ impl Fault for Disaster {
 
         let saved = tempfile::tempdir().context("create a directory for the saved state")?;
         match &self.procedure {
-            Procedure::Restore => drop(lab.raftsman(&format!("backup {}", saved.path().join("backup").display()))?),
+            Procedure::Restore => {
+                lab.raftsman(&format!("backup {}", saved.path().join("backup").display()))?;
+            }
             Procedure::Recover(_) => kill_masters(lab)?,
             Procedure::RollBackDisks => {
                 kill_masters(lab)?;

@@ -149,9 +149,13 @@ impl Registers {
 
             let Interpretation { action, observed, error } = interpret(&op, &response);
             match observed {
-                Some(observed) => drop(known.insert(key.clone(), observed)),
+                Some(observed) => {
+                    known.insert(key.clone(), observed);
+                }
                 // The remembered value is stale.
-                None => drop(known.remove(&key)),
+                None => {
+                    known.remove(&key);
+                }
             }
 
             let stream = if matches!(op, RegisterOp::Read) { Stream::Read } else { Stream::Write };

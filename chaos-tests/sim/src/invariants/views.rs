@@ -27,8 +27,12 @@ impl Invariant for Views {
         for (revision, member, actual) in views {
             while let Some((_, (key, value))) = pending.next_if(|(at, _)| **at <= revision) {
                 match value {
-                    Some(value) => drop(content.insert(key.clone(), *value)),
-                    None => drop(content.remove(key)),
+                    Some(value) => {
+                        content.insert(key.clone(), *value);
+                    }
+                    None => {
+                        content.remove(key);
+                    }
                 }
             }
 

@@ -17,7 +17,9 @@ impl Invariant for Watches {
         let mut reached = BTreeMap::new();
         for event in events {
             match &event.observation {
-                Observation::Watching { watcher, after } => drop(reached.insert(*watcher, *after)),
+                Observation::Watching { watcher, after } => {
+                    reached.insert(*watcher, *after);
+                }
                 Observation::Watched { watcher, member, revision, key, value } => {
                     let Some(last) = reached.insert(*watcher, *revision) else {
                         return Err(format!("watcher {watcher} received revision {revision} before it started"));
