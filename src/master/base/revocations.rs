@@ -4,19 +4,31 @@ use raftsman_apimachinery::status::Status;
 use raftsman_config::Role;
 use raftsman_pki::{REVOCATIONS, Revocation};
 use raftsman_state::store::{Store, StoreError};
-use raftsman_state::{Body, Compare, Key, Meta, Op, Outcome, Resource, Txn, View};
+use raftsman_state::{Body, Compare, Key, Meta, Object, Op, Outcome, Resource, Txn, View};
 use serde_json::json;
 use std::sync::Arc;
+
+/// Stands for the predecessor of a record that was unreadable, which could be any key.
+const ANY_KEY: &str = "*";
 
 fn store_key(role: Role, host: &str) -> Key {
     Key::new(&Resource::from(REVOCATIONS), "", &Revocation::key(role, host))
 }
 
+/// Reads a stored revocation. An unreadable one revokes every host that has had the name, until [`revoke`] replaces it.
+fn parse(stored: &Object) -> Revocation {
+    serde_json::from_slice(&stored.json()).unwrap_or_else(|error| {
+        tracing::warn!(record = %stored.key, %error, "unreadable revocation; the host can join only with a new token");
+        Revocation { predecessor: ANY_KEY.to_owned(), ..Revocation::default() }
+    })
+}
+
 /// Whether the host that joined with this key hash was revoked or superseded since.
 pub fn was_revoked(view: &View, role: Role, host: &str, key_hash: &str) -> bool {
-    let stored = view.get(&store_key(role, host));
-    let revocation = stored.and_then(|stored| serde_json::from_slice::<Revocation>(&stored.json()).ok());
-    revocation.is_some_and(|revocation| revocation.predecessor == key_hash && revocation.successor != key_hash)
+    let Some(stored) = view.get(&store_key(role, host)) else { return false };
+    let Revocation { predecessor, successor, .. } = parse(stored);
+
+    (predecessor == key_hash || predecessor == ANY_KEY) && successor != key_hash
 }
 
 /// Revokes the certificates issued so far to a host in one role, and returns the cutoff in Unix milliseconds.
@@ -31,8 +43,7 @@ pub async fn revoke(store: &dyn Store, role: Role, host: &str, successor: &str) 
 
     loop {
         let stored = store.read().await.map_err(unavailable)?.get(&key).cloned();
-        let previous = stored.as_ref().and_then(|stored| serde_json::from_slice::<Revocation>(&stored.json()).ok());
-        let previous = previous.unwrap_or_default();
+        let previous = stored.as_deref().map(parse).unwrap_or_default();
         if !successor.is_empty() && previous.successor == successor {
             return Ok(previous.issued_until);
         }

@@ -38,8 +38,10 @@ mod tests {
     use super::*;
     use raftsman_apiserver::auth::check_host;
     use raftsman_master_base::revocations::was_revoked;
-    use raftsman_pki::HostIdentity;
+    use raftsman_pki::{HostIdentity, REVOCATIONS};
     use raftsman_state::memory::MemoryStore;
+    use raftsman_state::{Body, Op, Txn};
+    use std::sync::Arc;
 
     #[tokio::test]
     async fn a_host_that_joins_supersedes_its_predecessor_until_it_is_revoked_itself() {
@@ -61,5 +63,24 @@ mod tests {
         assert!(!was_revoked(&store.view(), Role::Node, "n1", "key"), "it joined again with a new token");
 
         assert_eq!(handle(&store, br#"{"node": "../x"}"#).await.unwrap_err().code, 400);
+    }
+
+    #[tokio::test]
+    async fn an_unreadable_revocation_keeps_earlier_hosts_out_also_once_it_is_replaced() {
+        let store = MemoryStore::default();
+        let is_revoked = |key_hash: &str| was_revoked(&store.view(), Role::Node, "n1", key_hash);
+        let is_accepted = |issued_at| {
+            let host = HostIdentity::from_subject("system:node:n1", &["system:nodes"], issued_at).unwrap();
+            check_host(&store.view(), &host, Role::Node).is_ok()
+        };
+
+        let key = Key::new(&Resource::from(REVOCATIONS), "", "node.n1");
+        let damage = Op::Put { key, meta: Arc::default(), body: Body::plain(r#"{"issuedUntil": "damaged"}"#) };
+        store.propose(Txn { ops: vec![damage], ..Txn::default() }).await.unwrap();
+        assert!(is_revoked("old") && !is_accepted(1));
+
+        let cutoff = revoke(&store, Role::Node, "n1", "new").await.unwrap();
+        assert!(is_revoked("old") && !is_accepted(1));
+        assert!(!is_revoked("new") && is_accepted(cutoff + 1));
     }
 }
