@@ -1,5 +1,6 @@
 //! Keeps this master's `ca.crt` and `ca.key` in step with the [`CaRecord`], and the record with them.
 
+use super::records::Unreadable;
 use super::{CaRotation, Certificates, records};
 use crate::members::request_keys;
 use raftsman_apimachinery::status::Status;
@@ -24,6 +25,8 @@ pub(super) enum SyncError {
     #[error("no reachable master has the key of CA {0}; if it is lost, run `raftsman pki rotate-ca`")]
     MissingKey(u32),
     #[error(transparent)]
+    ReadRecord(#[from] Unreadable),
+    #[error(transparent)]
     WriteRecord(Status),
     #[error(transparent)]
     Pki(#[from] PkiError),
@@ -33,8 +36,24 @@ pub(super) fn record_key() -> Key {
     records::key(CA_RECORDS, "cluster")
 }
 
-pub(super) fn record(view: &View) -> CaRecord {
-    records::get_or_default(view, &record_key())
+pub(super) fn record(view: &View) -> Result<CaRecord, Unreadable> {
+    let remedy = "`raftsman pki rotate-ca`";
+    let record: CaRecord = records::get_or_default(view, record_key(), remedy)?;
+
+    if !record.bundle.is_empty() {
+        CaBundle::parse(&record.bundle).map_err(|error| Unreadable {
+            key: record_key(),
+            remedy,
+            source: error.into(),
+        })?;
+    }
+
+    Ok(record)
+}
+
+/// Whether the record says that the whole cluster trusts the newest CA.
+pub(super) fn is_newest_trusted(view: &View) -> bool {
+    record(view).is_ok_and(|record| record.trusted_since.is_some())
 }
 
 /// Loads the CA that signs client certificates: the newest, once the whole cluster trusts it.
@@ -43,7 +62,7 @@ pub(super) fn record(view: &View) -> CaRecord {
 /// The files in `dir` are missing or unusable.
 pub fn client_ca(dir: &Path, view: &View) -> Result<CertificateAuthority, PkiError> {
     let ca = CertificateAuthority::load(dir)?;
-    Ok(if record(view).trusted_since.is_some() { ca.signing_with_newest() } else { ca })
+    Ok(if is_newest_trusted(view) { ca.signing_with_newest() } else { ca })
 }
 
 /// The record with another bundle.
@@ -101,7 +120,7 @@ impl CaRotation {
 
     /// Brings the files and the record to the later of the two. The caller holds `self.files`, and has read `view` since.
     pub(super) async fn sync(&self, view: &View) -> Result<(), SyncError> {
-        let record = record(view);
+        let record = record(view)?;
         let pems = self.certificates.directory.credentials().current();
         let own = CaBundle::parse(&pems.ca)?;
 

@@ -9,7 +9,7 @@
 //! Until `retire-ca`, clients and hosts that know only the old CA keep working. A link certificate could not replace
 //! that: Go counts it against the CA's `pathlen:0`, also if it is self-issued.
 
-use super::ca_files::{SyncError, record, record_key, with_bundle};
+use super::ca_files::{SyncError, is_newest_trusted, record, record_key, with_bundle};
 use super::ca_plan::{self, Host, MasterReport, UnknownTrust};
 use super::{Certificates, conflict, internal, records};
 use futures::future::join_all;
@@ -110,6 +110,8 @@ impl CaRotation {
     /// Publishes a new CA, unless a usable one has been added, and returns the bundle.
     async fn add_ca(&self) -> Result<CaBundle, Status> {
         let _locked = self.files.lock().await;
+        self.replace_unreadable_record().await?;
+
         let synced = self.sync(&self.certificates.read().await?).await;
         let own = self.certificates.own_bundle().map_err(internal)?;
         match (synced, own.position().phase) {
@@ -122,7 +124,8 @@ impl CaRotation {
         }
 
         let view = self.certificates.read().await?;
-        let published = CaBundle::parse(&record(&view).bundle).unwrap_or_else(|_| own.clone());
+        let stored = record(&view)?;
+        let published = CaBundle::parse(&stored.bundle).unwrap_or_else(|_| own.clone());
         let generation = own.position().generation.max(published.position().generation) + 1;
         let (new, key) = generate_ca(&own.signer().info.common_name, generation).map_err(internal)?;
 
@@ -132,9 +135,18 @@ impl CaRotation {
 
         let keys = CaKeys::read(&self.certificates.config.pki.dir).map_err(internal)?;
         self.store_keys(keys.with(&key)).await.map_err(internal)?;
-        self.write_record(&view, &with_bundle(record(&view), &bundle)).await?;
+        self.write_record(&view, &with_bundle(stored, &bundle)).await?;
 
         Ok(bundle)
+    }
+
+    /// Publishes this master's CAs in place of an unreadable record. A master with later ones then publishes those.
+    async fn replace_unreadable_record(&self) -> Result<(), Status> {
+        let view = self.certificates.read().await?;
+        let Err(unreadable) = record(&view) else { return Ok(()) };
+        let own = self.certificates.own_bundle().map_err(internal)?;
+
+        self.write_record(&view, &with_bundle(unreadable.discard(), &own)).await
     }
 
     /// Handles `POST /raftsman/v1/ca/retire`. Resumes an unfinished retirement.
@@ -144,7 +156,7 @@ impl CaRotation {
     pub(crate) async fn retire(&self, body: &[u8]) -> Result<Value, Status> {
         let RetireRequest { force, ignore_clients } = parse_body("retirement", body)?;
         let view = self.certificates.read().await?;
-        let stored = record(&view);
+        let stored = record(&view)?;
 
         let unfinished = || conflict("no rotation has finished; run `raftsman pki rotate-ca` first");
         let bundle = CaBundle::parse(&stored.bundle).ok().filter(|bundle| bundle.position().generation > 1);
@@ -199,7 +211,7 @@ impl CaRotation {
         let position = bundle.position();
 
         let (state, command) = match position.phase {
-            Phase::Added if record(&view).trusted_since.is_none() => ("is being added", "rotate-ca"),
+            Phase::Added if !is_newest_trusted(&view) => ("is being added", "rotate-ca"),
             // This may last for weeks, so it does not query the hosts.
             Phase::Added => {
                 let generation = position.generation;
@@ -243,7 +255,7 @@ impl CaRotation {
     /// Reads the record, which must still be at this step.
     async fn read_at(&self, position: Position) -> Result<(View, CaRecord), Status> {
         let view = self.certificates.read().await?;
-        let record = record(&view);
+        let record = record(&view)?;
         if CaBundle::parse(&record.bundle).map_err(internal)?.position() != position {
             return Err(conflict("another request has changed the CA; see `raftsman status`"));
         }

@@ -1,6 +1,7 @@
 //! Extra DNS names and IP addresses of the API, which every master adds to its certificate.
 
 use super::orders::{Selection, order_ops};
+use super::records::Unreadable;
 use super::{Certificates, SETTINGS, records};
 use raftsman_apimachinery::format;
 use raftsman_apimachinery::status::Status;
@@ -29,8 +30,8 @@ impl ApiNames {
         records::key(SETTINGS, "api-names")
     }
 
-    pub fn from_view(view: &View) -> Self {
-        records::get_or_default(view, &Self::key())
+    pub fn from_view(view: &View) -> Result<Self, Unreadable> {
+        records::get_or_default(view, Self::key(), "`raftsman pki names --add` with every extra name")
     }
 }
 
@@ -74,7 +75,7 @@ impl Certificates {
             return Err(Status::bad_request(format!("{name} cannot be both added and removed")));
         }
 
-        let ApiNames { added, removed } = ApiNames::from_view(&view);
+        let ApiNames { added, removed } = ApiNames::from_view(&view).unwrap_or_else(Unreadable::discard);
         let is_known = |name: &String| added.contains(name) || removed.contains(name) || own.contains(name);
         if let Some(name) = remove.iter().find(|name| !is_known(name)) {
             return Err(Status::new(

@@ -77,7 +77,7 @@ impl Certificates {
     /// only to a registered node that has never reported a later certificate.
     fn verify_with_retired_ca(&self, request: &RenewalRequest) -> Option<VerifiedHost> {
         let view = self.store.view();
-        let host = VerifiedHost::from_request(&record(&view).retired, request).ok()?;
+        let host = VerifiedHost::from_request(&record(&view).ok()?.retired, request).ok()?;
         let node = Host::from_node(view.get(&records::key("nodes", &host.identity.name))?);
         let has_newer_certificate = node.trust.is_ok_and(|trust| trust.issuer > host.certificate.issuer_generation);
         (!has_newer_certificate).then_some(host)

@@ -34,12 +34,15 @@ pub(super) enum Selection {
     All,
 }
 
-/// The host's open order and its revision.
+/// The host's open order and its revision. An unreadable order counts as lapsed: it grants nothing, and the command that
+/// waits for it reports the host as pending.
 pub(super) fn open_order(view: &View, host: &str) -> Option<(RenewalOrder, u64)> {
     let now = jiff::Timestamp::now().as_millisecond();
-    let order = records::get::<RenewalOrder>(view, &records::key(RENEWAL_ORDERS, host));
+    let stored = view.get(&records::key(RENEWAL_ORDERS, host))?;
+    let order: RenewalOrder = serde_json::from_slice(&stored.json()).ok()?;
+
     // An order from a master whose clock was ahead must not stay open until that date.
-    order.filter(|(order, _)| now.abs_diff(order.ordered_at) < ORDER_TTL_MS)
+    (now.abs_diff(order.ordered_at) < ORDER_TTL_MS).then_some((order, stored.revision))
 }
 
 /// The writes that order these hosts to renew, and that delete lapsed orders.
@@ -99,10 +102,14 @@ impl Certificates {
 
     /// Checks that a certificate for these addresses would let the node impersonate neither a host nor the API.
     pub(super) fn check_addresses(&self, view: &View, node: &str, addresses: &[IpAddr]) -> Result<(), Status> {
+        if addresses.is_empty() {
+            return Ok(());
+        }
+
         let members = self.members.borrow().clone();
         address::check_new_addresses(&self.config, view, &members, node, addresses)?;
         let own = self.own_names()?;
-        let added = ApiNames::from_view(view).added;
+        let added = ApiNames::from_view(view)?.added;
         match addresses.iter().map(IpAddr::to_string).find(|address| own.contains(address) || added.contains(address)) {
             Some(address) => Err(conflict(format!("{address} is an address of the API; see `raftsman pki names`"))),
             None => Ok(()),

@@ -92,7 +92,11 @@ impl Certificates {
         let is_due = current.is_due(&CertificateInfo::parse(&pems.ca)?, jiff::Timestamp::now().as_second());
         let identity = current.host.ok_or(RenewError::NotAHostCertificate)?;
 
-        let names = wanted_names(&self.config, &current.names, &ApiNames::from_view(view));
+        // An unreadable record must not let the certificate expire, so the renewal keeps the current names.
+        let extra = ApiNames::from_view(view);
+        self.problems.record("read the API's extra names", extra.as_ref().map(|_| ()));
+
+        let names = wanted_names(&self.config, &current.names, &extra.unwrap_or_default());
         let profile = HostProfile {
             name: identity.name,
             roles: identity.roles,

@@ -306,7 +306,7 @@ async fn a_rotation_skips_only_hosts_that_are_off_and_only_by_force() {
         assert!(rotation.rotate(b"{}").await.unwrap_err().message.contains("n1 (not ready), n2 (not ready)"));
         fixture.set_ready("n1", "True").await;
         assert!(rotation.rotate(force).await.unwrap_err().message.contains("n1 (has not reported its CAs)"));
-        assert_eq!(ca_files::record(&fixture.certificates.store.view()), raftsman_pki::CaRecord::default());
+        assert_eq!(ca_files::record(&fixture.certificates.store.view()).unwrap(), raftsman_pki::CaRecord::default());
 
         fixture.set_ready("n1", "Unknown").await;
         for _ in 0..2 {
@@ -319,14 +319,14 @@ async fn a_rotation_skips_only_hosts_that_are_off_and_only_by_force() {
         assert_eq!(fixture.ca_files(), (vec![1, 2], 2, 1));
 
         fixture.set_ready("n1", "Unknown").await;
-        let during = ca_files::record(&fixture.certificates.store.view());
+        let during = ca_files::record(&fixture.certificates.store.view()).unwrap();
         rotation.retire(force).await.unwrap();
         // A restore of a backup from before the retirement.
         fixture.put(raftsman_pki::CA_RECORDS, "cluster", json!(during)).await;
         let _locked = rotation.files.lock().await;
         rotation.sync(&fixture.certificates.store.view()).await.unwrap();
         assert_eq!(fixture.ca_files(), (vec![2], 1, 2));
-        let published = CaBundle::parse(&ca_files::record(&fixture.certificates.store.view()).bundle).unwrap();
+        let published = CaBundle::parse(&ca_files::record(&fixture.certificates.store.view()).unwrap().bundle).unwrap();
         assert!(published.has_retired(1));
     };
     fixture.maintaining(&rotation, test).await;
@@ -348,6 +348,51 @@ async fn a_master_follows_a_retirement_that_it_has_missed_only_if_it_has_the_key
     certificates.renew_own(&view, false).await.unwrap();
     rotation.sync(&view).await.unwrap();
     assert_eq!(fixture.ca_files(), (vec![2], 1, 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unreadable_ca_record_is_reported_and_only_a_rotation_replaces_it() {
+    for damaged in [json!({ "bundle": 1 }), json!({ "bundle": "not PEM" })] {
+        let fixture = Fixture::new().await;
+        let rotation = fixture.rotation();
+        let store = &*fixture.certificates.store;
+        let force = br#"{"force": true}"#;
+        fixture.put(raftsman_pki::CA_RECORDS, "cluster", damaged).await;
+
+        let error = rotation.sync(&store.view()).await.unwrap_err().to_string();
+        assert!(error.contains("is unreadable") && error.contains("raftsman pki rotate-ca"), "{error}");
+        assert!(rotation.retire(force).await.unwrap_err().message.contains("is unreadable"));
+        assert!(client_ca(fixture.dir.path(), &store.view()).is_ok(), "administrators can still renew");
+
+        let repair = async {
+            rotation.rotate(force).await.unwrap();
+        };
+        fixture.maintaining(&rotation, repair).await;
+
+        assert!(ca_files::is_newest_trusted(&store.view()));
+        assert_eq!(fixture.ca_files(), (vec![1, 2], 2, 1));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn unreadable_extra_names_are_reported_and_stop_no_renewal() {
+    let fixture = Fixture::new().await;
+    let certificates = &fixture.certificates;
+    fixture.put(SETTINGS, "api-names", json!({ "added": 1 })).await;
+
+    certificates.renew_own(&certificates.store.view(), true).await.unwrap();
+    assert!(info(&fixture.own_file()).names.iter().any(|name| name == "m1.example.test"));
+    assert!(certificates.problems.warnings().concat().contains("raftsman pki names --add"));
+
+    fixture.order(json!({ "hosts": ["n1"] })).await;
+    fixture.renew(&fixture.node("n1")).await.unwrap();
+
+    let new_address = json!({ "hosts": ["n1"], "addresses": ["192.0.2.7"] });
+    assert!(fixture.post("renewals", new_address).await.unwrap_err().message.contains("is unreadable"));
+
+    fixture.post("names", json!({ "add": ["api.example.test"] })).await.unwrap();
+    certificates.renew_own(&certificates.store.view(), false).await.unwrap();
+    assert!(certificates.problems.warnings().is_empty());
 }
 
 #[tokio::test]

@@ -4,6 +4,7 @@
 //! without keys contain none. Each master makes its file match that record, and fetches missing keys from the other
 //! members. A rotation adds a key, waits until every master verifies with it, and only then makes it the signing key.
 
+use super::records::Unreadable;
 use super::{Certificates, SETTINGS, conflict, internal, records};
 use crate::members::{MemberStatus, request_keys};
 use base64::Engine as _;
@@ -59,6 +60,11 @@ impl KeyRecord {
         records::key(SETTINGS, "token-keys")
     }
 
+    fn from_view(view: &View) -> Result<Self, Unreadable> {
+        // The record's retirements are lost with it, so they must be repeated.
+        records::get_or_default(view, Self::key(), "`raftsman pki rotate-token-key`, and later `retire-token-keys`")
+    }
+
     /// Drops retired keys and duplicates, and puts the signing key first.
     fn arrange(&self, mut keys: Vec<TokenKey>) -> Vec<TokenKey> {
         let mut seen = BTreeSet::new();
@@ -87,6 +93,8 @@ enum KeyFileError {
     Parse { path: PathBuf, source: Box<dyn Error + Send + Sync> },
     #[error(transparent)]
     Write(PkiError),
+    #[error(transparent)]
+    Record(Unreadable),
     #[error(transparent)]
     Task(#[from] JoinError),
     #[error("no reachable master has key {id}; if it is lost, run `raftsman pki rotate-token-key`")]
@@ -134,9 +142,11 @@ impl TokenKeyRotation {
         }
     }
 
+    /// An unreadable record takes no retirement back. [`Self::keep_file_in_sync`] reports it.
     fn apply_retirements(&self, view: &View) {
-        let record: KeyRecord = records::get_or_default(view, &KeyRecord::key());
-        self.status.api.set_retired_token_keys(record.retired);
+        if let Ok(record) = KeyRecord::from_view(view) {
+            self.status.api.set_retired_token_keys(record.retired);
+        }
     }
 
     async fn keep_file_in_sync(&self) -> Infallible {
@@ -150,7 +160,10 @@ impl TokenKeyRotation {
                 continue;
             };
 
-            let result = self.sync(&records::get_or_default(&view, &KeyRecord::key())).await;
+            let result = match KeyRecord::from_view(&view) {
+                Ok(record) => self.sync(&record).await,
+                Err(error) => Err(KeyFileError::Record(error)),
+            };
             let is_synced = self.certificates.problems.record("update the service account keys", result);
 
             let changed = tables::changed(store, &[SETTINGS], &view);
@@ -223,7 +236,7 @@ impl TokenKeyRotation {
     pub(crate) async fn rotate(&self) -> Result<Value, Status> {
         self.wait_for_masters("is ready to rotate", Duration::ZERO, |_| true).await?;
         let view = self.certificates.read().await?;
-        let record: KeyRecord = records::get_or_default(&view, &KeyRecord::key());
+        let record = KeyRecord::from_view(&view).unwrap_or_else(Unreadable::discard);
         // Keys that are still missing after this are lost, for example in a restore, and leave the record.
         let _ = self.sync(&record).await;
         let own = record.arrange(self.read_file().map_err(internal)?);
@@ -237,7 +250,7 @@ impl TokenKeyRotation {
         self.wait_for_masters("verifies with the new key", PHASE_TIMEOUT, |keys| keys.contains(&next)).await?;
 
         let view = self.certificates.read().await?;
-        if records::get_or_default::<KeyRecord>(&view, &KeyRecord::key()) != added {
+        if KeyRecord::from_view(&view)? != added {
             return Err(conflict("another rotation is in progress; try again"));
         }
         let signing_since = jiff::Timestamp::now().as_second();
@@ -264,7 +277,7 @@ impl TokenKeyRotation {
     pub(crate) async fn retire(&self, body: &[u8]) -> Result<Value, Status> {
         let RetireRequest { force } = parse_body("retirement", body)?;
         let view = self.certificates.read().await?;
-        let record: KeyRecord = records::get_or_default(&view, &KeyRecord::key());
+        let record = KeyRecord::from_view(&view)?;
         if record.signing.is_empty() || record.next.is_some() {
             return Err(conflict("no rotation has finished; run `raftsman pki rotate-token-key` first"));
         }
@@ -384,6 +397,18 @@ mod tests {
         let arranged = record.arrange(keys.into());
         assert_eq!(arranged.iter().map(|key| &*key.id).collect::<Vec<_>>(), ["new", "unlisted", "previous"]);
         assert_eq!(record.missing(&arranged).unwrap(), "absent");
+    }
+
+    #[test]
+    fn an_unreadable_record_is_not_an_empty_one() {
+        let mut state = State::default();
+        assert_eq!(KeyRecord::from_view(&state.view()).unwrap(), KeyRecord::default());
+
+        let ops = vec![records::put(KeyRecord::key(), &json!({ "retired": "damaged" }))];
+        state.apply(1, &Txn { ops, ..Txn::default() });
+
+        let error = KeyRecord::from_view(&state.view()).unwrap_err().to_string();
+        assert!(error.contains("token-keys") && error.contains("raftsman pki rotate-token-key"), "{error}");
     }
 
     #[test]
