@@ -9,14 +9,17 @@ pub fn settings_key() -> Key {
 }
 
 /// `None` for a cluster that may be new. Defaults are not stored, so restored data without settings has the defaults.
-pub fn stored_settings(view: &View) -> Option<Backend> {
-    let stored: Option<Backend> =
-        view.get(&settings_key()).and_then(|stored| serde_json::from_slice(&stored.json()).ok());
-
-    stored.or_else(|| (view.epoch() > 0).then(Backend::default))
+///
+/// # Errors
+/// The stored settings are unreadable.
+pub fn stored_settings(view: &View) -> Result<Option<Backend>, serde_json::Error> {
+    match view.get(&settings_key()) {
+        Some(stored) => serde_json::from_slice(&stored.json()).map(Some),
+        None => Ok((view.epoch() > 0).then(Backend::default)),
+    }
 }
 
-/// The cluster's settings under a leader with this configuration.
+/// The cluster's settings under a leader with this configuration, which alone decides if the stored ones are unreadable.
 pub fn effective_settings(view: &View, network: &NetworkConfig) -> Backend {
-    Backend::resolve(network, stored_settings(view))
+    Backend::resolve(network, stored_settings(view).ok().flatten())
 }

@@ -109,6 +109,13 @@ impl BackendTask {
     }
 
     async fn publish(&self) {
+        if self.network.backend.is_none()
+            && let Err(error) = stored_settings(&self.store.view())
+        {
+            tracing::error!(%error, "the stored pod network settings are unreadable; set network.backend to replace them");
+            return;
+        }
+
         let current = effective_settings(&self.store.view(), &self.network).name;
         if self.network.backend.is_none()
             && let Some(detected) = self.network.detected
@@ -147,9 +154,15 @@ fn log_failure(route: &NodeRoute, error: &dyn Error) -> bool {
 /// The write that publishes the backend, unless it is current.
 fn plan(view: &View, network: &NetworkConfig) -> Option<Op> {
     let desired = effective_settings(view, network);
-    if stored_settings(view).unwrap_or_default() == desired {
+    let is_kept = match stored_settings(view) {
+        Ok(stored) => stored.unwrap_or_default() == desired,
+        // A default or detected backend could differ from the one in use, and turn off encryption.
+        Err(_) => network.backend.is_none(),
+    };
+    if is_kept {
         return None;
     }
+
     let json = serde_json::to_vec(&desired).ok()?;
     Some(Op::Put { key: settings_key(), meta: Arc::new(Meta::default()), body: Body::plain(json) })
 }
@@ -187,6 +200,20 @@ mod tests {
             "a master without the setting keeps the current backend"
         );
         assert!(plan(&store.view(), &backend(BackendName::HostGw)).is_some());
+    }
+
+    #[tokio::test]
+    async fn only_a_configured_backend_replaces_unreadable_settings() {
+        let store = MemoryStore::default();
+        let key = settings_key();
+        put(&store, key.resource.as_str(), "", key.name(), json!({ "name": "unknown" })).await;
+
+        let json = r#"{"detected":{"backend":"vxlan","nodeLoadBalancer":true}}"#;
+        let detected: NetworkConfig = serde_json::from_str(json).unwrap();
+        assert!(plan(&store.view(), &detected).is_none());
+
+        let configured = NetworkConfig { backend: Some(BackendName::HostGw), ..NetworkConfig::default() };
+        assert!(plan(&store.view(), &configured).is_some());
     }
 
     #[tokio::test(start_paused = true)]
