@@ -76,7 +76,7 @@ impl<'a> Shop<'a> {
     }
 
     pub fn rollout_status(&self) -> Result<CommandOutput> {
-        self.hub.kubectl(&["-n", TEMPLATES, "rollout", "status", "deployment/web", "--timeout=180s"])
+        self.hub.kubectl(&["-n", TEMPLATES, "rollout", "status", "deployment/web", "--timeout=60s"])
     }
 
     pub fn wait_for_policy(&self, condition: &str) -> Result<()> {

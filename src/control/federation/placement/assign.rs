@@ -73,6 +73,8 @@ pub(super) struct Request {
     pub ordered_move: Option<Move>,
     pub failover_delay: Duration,
     pub return_delay: Duration,
+    /// The time since the template was created.
+    pub age: Duration,
     /// Differs between objects, so that their remainders go to different clusters.
     pub salt: String,
 }

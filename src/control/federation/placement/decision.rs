@@ -10,6 +10,7 @@ use super::template::{self, MoveOrder};
 use super::work::{MAX_COUNT, Work, work_key, work_name};
 use crate::membership::registration::cluster_of_namespace;
 use crate::membership::{Member, local_cluster, members, profile_key};
+use raftsman_apimachinery::time;
 use raftsman_apimachinery::value::At;
 use raftsman_reconciler::Now;
 use raftsman_reconciler::objects::NAMESPACES;
@@ -84,6 +85,7 @@ pub(super) fn decide(view: &View, fleet: &Fleet, policy: &Policy, key: &Key, tem
     DECISIONS.set(DECISIONS.get() + 1);
 
     let name = work_name(key);
+    let created = time::parse(template.text("metadata.creationTimestamp"));
 
     let total = template::replicas(template).filter(|_| policy.spec.strategy == Strategy::Divide);
     let pinned = template::is_pinned(view, key, template, &policy.overrides(key));
@@ -108,6 +110,7 @@ pub(super) fn decide(view: &View, fleet: &Fleet, policy: &Policy, key: &Key, tem
         ordered_move: None,
         failover_delay: Duration::from_secs(policy.spec.failover_seconds),
         return_delay: Duration::from_secs(policy.spec.return_seconds),
+        age: created.map_or(Duration::MAX, |created| now.since(created)),
         salt: name,
     };
 

@@ -9,10 +9,13 @@ use super::autoscaling::Bounds;
 /// The weights of the clusters that should run replicas, among those that are `eligible`.
 fn active_weights(request: &Request, candidates: &[Candidate], eligible: impl Fn(&Candidate) -> bool) -> Vec<u32> {
     let is_new = candidates.iter().all(|candidate| candidate.replicas() == 0);
+    // A cluster that has been healthy for the workload's whole life is not returning, even if its share was zero so far.
+    let return_delay = request.return_delay.min(request.age);
+
     let takes_part = |candidate: &Candidate| {
         let has_replicas = candidate.replicas() > 0;
         let is_present = if candidate.healthy {
-            is_new || has_replicas || candidate.unchanged_for >= request.return_delay
+            is_new || has_replicas || candidate.unchanged_for >= return_delay
         } else {
             has_replicas && candidate.unchanged_for < request.failover_delay
         };

@@ -1,4 +1,5 @@
 use super::world::{World, copy_key};
+use super::{Hub, MEMBERS, object};
 use crate::membership::profile::ClusterFacts;
 use crate::membership::profile_key;
 use crate::placement::drift::{FIELD_MANAGER, adding_manager, changed_field};
@@ -68,6 +69,58 @@ fn autoscaled_copies_run_everywhere_and_are_replaced_at_their_real_size() {
     assert_eq!(world.ready(), [8, 6, 6]);
     world.run(2, 1);
     assert_eq!(world.ready(), [0, 6, 6]);
+}
+
+/// Members that became healthy two seconds ago, and a new Deployment whose only replica runs in one of them.
+fn new_deployment_on_new_members() -> Hub {
+    let mut hub = Hub::divided("Deployment");
+    for name in MEMBERS {
+        hub.set_health(name, true);
+    }
+    hub.wait(2);
+
+    let fields =
+        json!({"spec": {"replicas": 1, "template": {"spec": {"containers": [{"name": "c", "image": "api:1"}]}}}});
+    hub.workload = hub.cluster.put(object("apps/v1", "Deployment", "api", fields)).key.clone();
+    hub.wait(0);
+    hub.report_ready(&MEMBERS);
+    hub.wait(1);
+
+    assert_eq!(hub.replicas().into_iter().flatten().sum::<i64>(), 1);
+    hub
+}
+
+fn add_api_autoscaler(hub: &mut Hub) {
+    let spec = json!({"scaleTargetRef": {"kind": "Deployment", "name": "api"}, "minReplicas": 1, "maxReplicas": 2});
+
+    hub.select(object("autoscaling/v2", "HorizontalPodAutoscaler", "api", json!({"spec": spec})));
+}
+
+#[test]
+fn members_that_are_older_than_a_workload_get_its_later_replicas_at_once() {
+    let mut hub = new_deployment_on_new_members();
+    add_api_autoscaler(&mut hub);
+    assert_eq!(hub.replicas(), [Some(1); 3]);
+
+    let mut hub = new_deployment_on_new_members();
+    let workload = hub.workload.clone();
+    hub.edit(&workload, "spec.replicas", json!(3));
+    assert_eq!(hub.replicas(), [Some(1); 3]);
+}
+
+#[test]
+fn members_that_return_after_a_workload_was_created_wait_for_its_replicas() {
+    let mut hub = new_deployment_on_new_members();
+    for name in MEMBERS {
+        hub.set_health(name, true);
+    }
+
+    add_api_autoscaler(&mut hub);
+    hub.wait(29);
+    assert_eq!(hub.replicas().into_iter().flatten().sum::<i64>(), 1);
+
+    hub.wait(1);
+    assert_eq!(hub.replicas(), [Some(1); 3]);
 }
 
 #[test]
