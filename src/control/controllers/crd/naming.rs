@@ -12,6 +12,7 @@ use jiff::Timestamp;
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::{At, set};
 use raftsman_reconciler::index::TermIndex;
+use raftsman_reconciler::objects::hash;
 use raftsman_reconciler::{Action, ConditionStatus, Now, Plan};
 use raftsman_resources::crd::is_reserved;
 use raftsman_resources::registry;
@@ -34,6 +35,14 @@ impl Names {
         let mut pending = self.0.find(view, &Term::Pending.in_group(group));
         // Oldest first, so that a CRD whose write timed out, and may still be applied, loses no name to a newer one.
         pending.sort_by_key(|object| object.revision);
+
+        // The oldest may be one whose status the API always rejects, and it must not hold names that it never gets. The
+        // failure does not say which CRD it concerns, so the retries vary the order. A write that is applied late can
+        // then duplicate a name, as it always can upstream, and `plan_settled` reports that.
+        if now.failure.is_some() {
+            let seed = now.seed.to_string();
+            pending.sort_by_cached_key(|object| hash(&[seed.as_str(), object.key.name()]));
+        }
 
         let mut plan = Plan::none();
         let mut assigned = HashSet::new();

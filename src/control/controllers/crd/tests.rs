@@ -1,7 +1,9 @@
 use super::*;
 use crate::fixtures::{assert_settled, follow_changes};
 use proptest::prelude::*;
+use raftsman_reconciler::Failure;
 use raftsman_reconciler::testing::Cluster;
+use std::sync::Arc;
 
 fn crd(plural: &str, kind: &str) -> Value {
     json!({
@@ -149,6 +151,31 @@ fn a_write_that_is_applied_after_its_timeout_duplicates_no_name() {
     timed_out.actions().chain(retry.actions()).for_each(|action| drop(cluster.execute(action)));
 
     assert_eq!(duplicate_name(&cluster), None);
+}
+
+#[test]
+fn a_crd_whose_status_is_always_rejected_holds_no_name() {
+    let mut cluster = Cluster::default();
+    let controller = CrdController::default();
+    let [first, second, competitor] =
+        ["slas", "others", "thirds"].map(|plural| cluster.put(crd(plural, "Sla")).key.clone());
+    let group = group_key(&first).unwrap();
+
+    let mut failure = None;
+    for _ in 0..50 {
+        let now = Now { failure: failure.take(), ..cluster.now() };
+        let plan = controller.plan(&cluster.view(), &group, &now);
+
+        for action in plan.actions() {
+            if [&first, &second].contains(&action.key()) {
+                failure = Some(Arc::new(Failure { verb: "patch", message: "denied by a policy".to_owned() }));
+            } else {
+                cluster.execute(action).unwrap();
+            }
+        }
+    }
+
+    assert!(meta::condition_is_true(&cluster.json(&competitor), "Established"));
 }
 
 #[test]
