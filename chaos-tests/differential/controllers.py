@@ -7,6 +7,7 @@ import time
 from collections import Counter
 
 from controllers_intended import intended_reason
+from polling import wait_until
 from workload_specs import NODES
 from workload_state import Cluster, Object, describe
 from workload_steps import WEIGHTS, Actor
@@ -82,6 +83,18 @@ class Script:
             print(f"  {key}: kubernetes {expected.get(key)}, raftsman {actual.get(key)}")
 
 
+def run(scripts: list[Script], parallel: int) -> None:
+    def advance() -> bool:
+        unfinished = [script for script in scripts if not script.is_done]
+        for script in unfinished[:parallel]:
+            script.poll()
+
+        return not unfinished
+
+    # Each step has its own timeout.
+    wait_until("all scripts have ended", advance, timeout=None, interval=0.25)
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("kubernetes", help="kubeconfig of kube-apiserver")
@@ -96,17 +109,14 @@ def main() -> int:
     clusters = [Cluster(arguments.kubernetes), Cluster(arguments.raftsman)]
     for cluster in clusters:
         for node in NODES:
-            cluster.require("POST", "/api/v1/nodes", {"metadata": {"name": node}})
-            cluster.require("PATCH", f"/api/v1/nodes/{node}", {"spec": {"taints": None}})
+            cluster.server.require("POST", "/api/v1/nodes", {"metadata": {"name": node}})
+            cluster.server.require("PATCH", f"/api/v1/nodes/{node}", {"spec": {"taints": None}})
 
     resources = [resource for resource in WEIGHTS if re.fullmatch(arguments.resources, resource)]
     seeds = range(arguments.seed, arguments.seed + arguments.scripts)
     scripts = [Script(clusters, resource, seed, arguments.steps) for seed in seeds for resource in resources]
 
-    while unfinished := [script for script in scripts if not script.is_done]:
-        for script in unfinished[:arguments.parallel]:
-            script.poll()
-        time.sleep(0.25)
+    run(scripts, arguments.parallel)
 
     for reason, count in Counter(reason for script in scripts for reason in script.intended).most_common():
         print(f"intended, in {count} scripts: {reason}")

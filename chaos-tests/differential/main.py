@@ -89,8 +89,8 @@ def main() -> int:
     arguments = parse_arguments(sys.argv[1:])
     servers = [Server(arguments.kubernetes), Server(arguments.raftsman)]
     for server in servers:
-        server.send("POST", "/api/v1/namespaces", {"metadata": {"name": NAMESPACE}})
-        server.send("POST", f"/api/v1/namespaces/{NAMESPACE}/serviceaccounts", {"metadata": {"name": "default"}})
+        server.create_if_absent("/api/v1/namespaces", {"metadata": {"name": NAMESPACE}})
+        server.create_if_absent(f"/api/v1/namespaces/{NAMESPACE}/serviceaccounts", {"metadata": {"name": "default"}})
 
     resources = list(discover(*servers))
     kinds = {kind for kind in ["Custom"] + [resource.kind for resource in resources] if re.fullmatch(arguments.kinds, kind)}
@@ -100,8 +100,7 @@ def main() -> int:
     if arguments.cases:
         return 1 if check_tables(servers, resources, arguments.cases) else 0
 
-    version = servers[0].send("GET", "/version").body
-    accepted = AcceptedDifferences(FILE.read_text(), f"{version['major']}.{version['minor']}", strict=arguments.strict)
+    accepted = AcceptedDifferences(FILE.read_text(), servers[0].version(), strict=arguments.strict)
 
     runner = Runner(servers, arguments.shrink, accepted)
     try:

@@ -5,7 +5,6 @@ import json
 import re
 import shutil
 from pathlib import Path
-from typing import Any
 
 from pod_scenario import POD_DIRECTORY, Object, Scenario, Step
 from pod_state import describe_journal, describe_report, describe_status
@@ -13,7 +12,7 @@ from pod_views import DATA
 from server import Server
 
 NAMESPACE = "/api/v1/namespaces/pods"
-PATCH = "strategic-merge-patch+json"
+STRATEGIC_PATCH = "strategic-merge-patch+json"
 SCRIPTS = [Path(__file__).with_name(name) for name in ("pod_actor.sh", "pod_report.sh")]
 
 
@@ -23,22 +22,9 @@ class Cluster:
         self.directory = directory
         self.pods: dict[str, Object] = {}
 
-        service_address = self.require("GET", "/api/v1/namespaces/default/services/kubernetes")["spec"]["clusterIP"]
+        service_address = self.server.require("GET", "/api/v1/namespaces/default/services/kubernetes")["spec"]["clusterIP"]
         self.service_prefix = service_address.removesuffix("0.1")
         self.create_fixtures()
-
-    def require(self, method: str, path: str, body: Any = None) -> Any:
-        media_type = PATCH if method == "PATCH" else "json"
-        response = self.server.send(method, path, body, media_type)
-        # A server closes its idle connection if the other one is slow.
-        if response.code == 0:
-            response = self.server.send(method, path, body, media_type)
-
-        # Controllers, which only raftsman runs, create some of the fixtures.
-        if response.code not in (200, 201, 202, 409):
-            raise RuntimeError(f"{method} {path} {json.dumps(body)}: {response.code} {response.body}")
-
-        return response.body
 
     def create_fixtures(self) -> None:
         secret = {key: base64.b64encode(value.encode()).decode() for key, value in DATA.items()}
@@ -51,10 +37,11 @@ class Cluster:
             ("services", "web", {"spec": {"clusterIP": f"{self.service_prefix}0.80", "ports": ports}}),
         ]
 
-        self.require("POST", "/api/v1/namespaces", {"metadata": {"name": "pods"}})
+        self.server.create_if_absent("/api/v1/namespaces", {"metadata": {"name": "pods"}})
+        # Controllers, which only raftsman runs, create some of the fixtures.
         for resource, name, fields in fixtures:
             if self.server.send("GET", f"{NAMESPACE}/{resource}/{name}").code == 404:
-                self.require("POST", f"{NAMESPACE}/{resource}", {"metadata": {"name": name}} | fields)
+                self.server.create_if_absent(f"{NAMESPACE}/{resource}", {"metadata": {"name": name}} | fields)
 
         self.create_bound_claim()
 
@@ -65,17 +52,17 @@ class Cluster:
         size = {"storage": "1Mi"}
 
         claim = common | {"volumeName": "grouped", "resources": {"requests": size}}
-        self.require("POST", claims, {"metadata": {"name": "grouped"}, "spec": claim})
-        reference = {"namespace": "pods", "name": "grouped", "uid": self.require("GET", f"{claims}/grouped")["metadata"]["uid"]}
+        self.server.create_if_absent(claims, {"metadata": {"name": "grouped"}, "spec": claim})
+        reference = {"namespace": "pods", "name": "grouped", "uid": self.server.require("GET", f"{claims}/grouped")["metadata"]["uid"]}
 
         path = {"path": str(self.directory / "claim"), "type": "DirectoryOrCreate"}
         metadata = {"name": "grouped", "annotations": {"pv.beta.kubernetes.io/gid": "60"}}
         volume = common | {"capacity": size, "claimRef": reference, "hostPath": path}
-        self.require("POST", "/api/v1/persistentvolumes", {"metadata": metadata, "spec": volume})
-        self.require("PATCH", f"{claims}/grouped/status", {"status": {"phase": "Bound"}})
+        self.server.create_if_absent("/api/v1/persistentvolumes", {"metadata": metadata, "spec": volume})
+        self.server.require("PATCH", f"{claims}/grouped/status", {"status": {"phase": "Bound"}})
 
     def refresh(self) -> None:
-        self.pods = {pod["metadata"]["name"]: pod for pod in self.require("GET", f"{NAMESPACE}/pods")["items"]}
+        self.pods = {pod["metadata"]["name"]: pod for pod in self.server.require("GET", f"{NAMESPACE}/pods")["items"]}
 
     def create(self, name: str, scenario: Scenario) -> None:
         directory = self.directory / name
@@ -91,19 +78,20 @@ class Cluster:
         # The finalizer keeps the last status of a deleted pod.
         metadata = scenario.metadata | {"name": name, "finalizers": ["example.com/keep"]}
         spec = json.loads(json.dumps(scenario.spec).replace(POD_DIRECTORY, str(directory)))
-        self.pods[name] = self.require("POST", f"{NAMESPACE}/pods", {"metadata": metadata, "spec": spec})
+        self.pods[name] = self.server.require("POST", f"{NAMESPACE}/pods", {"metadata": metadata, "spec": spec})
 
     def apply(self, name: str, step: Step) -> None:
         if step.file:
             (self.directory / name / "out" / step.file).touch()
         elif step.deletes:
-            self.require("DELETE", f"{NAMESPACE}/pods/{name}")
+            self.server.require("DELETE", f"{NAMESPACE}/pods/{name}")
         else:
-            self.require("PATCH", f"{NAMESPACE}/pods/{name}/{step.subresource}".rstrip("/"), step.patch)
+            path = f"{NAMESPACE}/pods/{name}/{step.subresource}".rstrip("/")
+            self.server.require("PATCH", path, step.patch, patch_type=STRATEGIC_PATCH)
 
     def remove(self, name: str) -> None:
-        self.require("DELETE", f"{NAMESPACE}/pods/{name}?gracePeriodSeconds=1")
-        self.require("PATCH", f"{NAMESPACE}/pods/{name}", {"metadata": {"finalizers": None}})
+        self.server.require("DELETE", f"{NAMESPACE}/pods/{name}?gracePeriodSeconds=1")
+        self.server.require("PATCH", f"{NAMESPACE}/pods/{name}", {"metadata": {"finalizers": None}})
 
     def read(self, name: str, file: str) -> str:
         path = self.directory / name / "out" / file

@@ -15,6 +15,7 @@ from pod_scenario import Object, Step
 from pod_state import is_at_rest, is_finished
 from pod_views import VIEWS
 from pods_intended import intended_reason
+from polling import wait_until
 
 FAMILIES = {"views": VIEWS, "lifecycles": LIFECYCLES}
 
@@ -124,13 +125,19 @@ class Trial:
 
 
 def run(trials: list[Trial], parallel: int) -> None:
-    while unfinished := [trial for trial in trials if not trial.is_done]:
+    def advance() -> bool:
+        unfinished = [trial for trial in trials if not trial.is_done]
+        if not unfinished:
+            return True
+
         for cluster in unfinished[0].clusters:
             cluster.refresh()
         for trial in unfinished[:parallel]:
             trial.poll()
+        return False
 
-        time.sleep(1)
+    # Each step has its own timeout.
+    wait_until("all pods have ended", advance, timeout=None, interval=1)
 
 
 def shrink(trial: Trial, parallel: int) -> Trial:

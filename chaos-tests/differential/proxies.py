@@ -4,7 +4,6 @@ import json
 import socket
 import subprocess
 import tempfile
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -12,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from http_wire import Backend
+from polling import wait_until
 
 NGINX_PORT = 18080
 GATEWAY_PORT = 18081
@@ -148,14 +148,14 @@ def is_ready(port: int) -> bool:
 
 @contextmanager
 def serving(command: list[str], port: int) -> Iterator[None]:
-    deadline = time.monotonic() + 60
+    def has_started() -> bool:
+        if process.poll() is not None:
+            raise RuntimeError(f"{command[0]} exited with status {process.returncode}; see the output above")
+        return is_ready(port)
 
     with subprocess.Popen(command) as process:
         try:
-            while not is_ready(port):
-                if process.poll() is not None or time.monotonic() > deadline:
-                    raise RuntimeError(f"{command[0]} did not start; see the output above")
-                time.sleep(0.1)
+            wait_until(f"{command[0]} serves port {port}", has_started)
             yield
         finally:
             process.kill()

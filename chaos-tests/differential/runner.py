@@ -1,6 +1,5 @@
 """Sends sequences to both servers, and collects the differences by cause."""
 
-import time
 import uuid
 from collections import Counter
 from collections.abc import Callable, Iterator
@@ -14,6 +13,7 @@ from accepted import AcceptedDifferences
 from compare import Difference, compare, has_diverged, mark_respelled
 from grouping import group_of
 from policies import shows_active_policy
+from polling import wait_until
 from sequences import Resource, Step, custom_resources, shrink
 from server import Response, Server
 
@@ -179,7 +179,7 @@ class Runner:
 
         peer = self.servers[0]
         if resource.kind == "PriorityClass" and not resource.crd and peer in created_on:
-            self.wait_until("kube-apiserver has no default PriorityClass", lambda _: accepts_default_priority_class(peer, resource))
+            self.wait_for_both("kube-apiserver has no default PriorityClass", lambda _: accepts_default_priority_class(peer, resource))
 
         return codes, unintended
 
@@ -226,20 +226,16 @@ class Runner:
             return []
 
         resources = list(custom_resources(definition))
-        self.wait_until(f"CRD {definition['metadata']['name']} is served",
-                        lambda server: all(server.send("GET", resource.path).code == 200 for resource in resources))
+        self.wait_for_both(f"CRD {definition['metadata']['name']} is served",
+                           lambda server: all(server.send("GET", resource.path).code == 200 for resource in resources))
         return resources
 
     def uninstall(self, definition: Any) -> None:
         for server in self.servers:
             server.send("DELETE", f"{DEFINITIONS}/{definition['metadata']['name']}")
 
-    def wait_until(self, description: str, condition: Callable[[Server], object]) -> None:
-        deadline = time.monotonic() + 60
-        while not all(condition(server) for server in self.servers):
-            if time.monotonic() > deadline:
-                raise TimeoutError(f"timed out waiting until {description}")
-            time.sleep(0.2)
+    def wait_for_both(self, description: str, condition: Callable[[Server], object]) -> None:
+        wait_until(description, lambda: all(condition(server) for server in self.servers))
 
     @contextmanager
     def enforcing(self, resource: Resource, policy: dict[str, Any]) -> Iterator[None]:
@@ -249,7 +245,7 @@ class Runner:
                    for server, plural in product(self.servers, policy)]
         if all(response.code == 201 for response in created):
             probe = Step("dry-run", {})
-            self.wait_until(f"policy {name} is active", lambda server: shows_active_policy(send(server, resource, name, probe)))
+            self.wait_for_both(f"policy {name} is active", lambda server: shows_active_policy(send(server, resource, name, probe)))
         else:
             self.remove_policy(name, policy)
 

@@ -1,4 +1,4 @@
-"""A connection to one API server."""
+"""The Kubernetes API client of all suites."""
 
 import base64
 import json
@@ -7,12 +7,15 @@ import subprocess
 import tempfile
 from collections.abc import Iterator
 from dataclasses import dataclass
+from http import HTTPStatus
 from typing import Any
 
 from connection import Connection
 
 # As Go encodes, because kube-apiserver compares raw JSON fields by their bytes.
 canonical_json = json.JSONEncoder(separators=(",", ":"), sort_keys=True, ensure_ascii=False, check_circular=False).encode
+
+MERGE_PATCH = "merge-patch+json"
 
 
 @dataclass
@@ -70,6 +73,27 @@ class Server:
 
         parsed = json.loads(text) if text.startswith("{") else {"message": text}
         return Response(code, parsed, headers["warning"])
+
+    def require(self, method: str, path: str, body: Any = None, *, patch_type: str = MERGE_PATCH, tolerated: int | None = None) -> Any:
+        """Sends a request whose result is not compared, and returns its body. Fails on any error but the tolerated code."""
+        media_type = patch_type if method == "PATCH" else "json"
+        response = self.send(method, path, body, media_type)
+        # A server closes its idle connection if the other one is slow.
+        if response.code == 0:
+            response = self.send(method, path, body, media_type)
+
+        if response.code not in (200, 201, 202, tolerated):
+            raise RuntimeError(f"{method} {self.url}{path} {json.dumps(body)}: {response.code} {response.body}")
+
+        return response.body
+
+    def create_if_absent(self, path: str, body: Any) -> None:
+        self.require("POST", path, body, tolerated=HTTPStatus.CONFLICT)
+
+    def version(self) -> str:
+        """Such as `1.36`."""
+        version = self.require("GET", "/version")
+        return f"{version['major']}.{version['minor']}"
 
     def watch(self, path: str) -> Iterator[Any]:
         """Yields the events of a watch, which has a connection of its own."""

@@ -56,13 +56,6 @@ class Cluster:
         with self.lock:
             return list(self.objects[namespace, resource].values())
 
-    def write(self, method: str, path: str, body: Any = None) -> int:
-        return self.server.send(method, path, body, "merge-patch+json" if method == "PATCH" else "json").code
-
-    def require(self, method: str, path: str, body: Any = None) -> None:
-        if (code := self.write(method, path, body)) not in (200, 201):
-            raise RuntimeError(f"{method} {path} returned {code}: {body}")
-
 
 def image(template: Object) -> str:
     return str(template["spec"]["containers"][0]["image"])

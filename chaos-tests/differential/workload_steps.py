@@ -58,6 +58,7 @@ class Actor:
 
     def __init__(self, cluster: Cluster, resource: str, seed: int) -> None:
         self.cluster = cluster
+        self.server = cluster.server
         self.resource = resource
         self.namespace = f"{resource}-{seed}"
         self.path = f"{collection(self.namespace, resource)}/{NAME}"
@@ -66,8 +67,8 @@ class Actor:
         self.steps = 0
 
     def create(self) -> str:
-        self.cluster.require("POST", "/api/v1/namespaces", {"metadata": {"name": self.namespace}})
-        self.cluster.require("POST", f"/api/v1/namespaces/{self.namespace}/serviceaccounts", {"metadata": {"name": "default"}})
+        self.server.require("POST", "/api/v1/namespaces", {"metadata": {"name": self.namespace}})
+        self.server.require("POST", f"/api/v1/namespaces/{self.namespace}/serviceaccounts", {"metadata": {"name": "default"}})
         if self.resource == "daemonsets":
             for node in NODES[:3]:
                 self.label_node(node, "true")
@@ -77,7 +78,7 @@ class Actor:
             objects["poddisruptionbudgets"] = specs.budget(self.random)
 
         for resource, body in objects.items():
-            self.cluster.require("POST", collection(self.namespace, resource), body)
+            self.server.require("POST", collection(self.namespace, resource), body)
         return "create " + str([{key: value for key, value in body["spec"].items() if key not in ("template", "jobTemplate", "selector")} for body in objects.values()])
 
     def step(self) -> str:
@@ -101,17 +102,17 @@ class Actor:
         return f"{collection(self.namespace, 'pods')}/{pod['metadata']['name']}"
 
     def label_node(self, node: str, value: str | None) -> None:
-        self.cluster.require("PATCH", f"/api/v1/nodes/{node}", {"metadata": {"labels": {self.namespace: value}}})
+        self.server.require("PATCH", f"/api/v1/nodes/{node}", {"metadata": {"labels": {self.namespace: value}}})
 
     def set_state(self, pod: Object, state: str) -> None:
         if "nodeName" not in pod["spec"]:
             binding = {"metadata": {"name": pod["metadata"]["name"]}, "target": {"name": node_of(pod)}}
-            self.cluster.require("POST", f"{self.pod_path(pod)}/binding", binding)
+            self.server.require("POST", f"{self.pod_path(pod)}/binding", binding)
 
-        self.cluster.require("PATCH", f"{self.pod_path(pod)}/status", {"status": pod_status(state)})
+        self.server.require("PATCH", f"{self.pod_path(pod)}/status", {"status": pod_status(state)})
 
     def patch_spec(self, spec: Object) -> str:
-        self.cluster.require("PATCH", self.path, {"spec": spec})
+        self.server.require("PATCH", self.path, {"spec": spec})
         return str(spec)
 
     def change_spec(self) -> str | None:
@@ -154,7 +155,7 @@ class Actor:
             return None
 
         budget = specs.budget(self.random)
-        self.cluster.require("PATCH", self.budget_path, budget)
+        self.server.require("PATCH", self.budget_path, budget)
         return str(budget["spec"])
 
     def resync_budget(self) -> bool:
@@ -162,7 +163,7 @@ class Actor:
         labels = {"step": str(self.steps)}
         for budget in self.cluster.items(self.namespace, "poddisruptionbudgets"):
             if budget["metadata"].get("labels") != labels:
-                self.cluster.require("PATCH", self.budget_path, {"metadata": {"labels": labels}})
+                self.server.require("PATCH", self.budget_path, {"metadata": {"labels": labels}})
                 return True
         return False
 
@@ -172,8 +173,8 @@ class Actor:
         due = STARTED - age
 
         # Without its annotations, raftsman does not know that the schedule is new, and so makes up for the missed run.
-        self.cluster.require("PATCH", self.path, {"metadata": {"annotations": None}, "spec": {"schedule": f"0 0 {due.day} {due.month} *"}})
-        self.cluster.require("PATCH", f"{self.path}/status", {"status": {"lastScheduleTime": timestamp(age + timedelta(days=1))}})
+        self.server.require("PATCH", self.path, {"metadata": {"annotations": None}, "spec": {"schedule": f"0 0 {due.day} {due.month} *"}})
+        self.server.require("PATCH", f"{self.path}/status", {"status": {"lastScheduleTime": timestamp(age + timedelta(days=1))}})
         return f"{age.days} days ago"
 
     def start_pods(self) -> str | None:
@@ -207,7 +208,7 @@ class Actor:
                 self.set_state(pod, state)
                 return f"{text}: first {state}"
 
-            self.cluster.require("DELETE", f"{self.pod_path(pod)}?gracePeriodSeconds=0")
+            self.server.require("DELETE", f"{self.pod_path(pod)}?gracePeriodSeconds=0")
             return text
         return None
 
@@ -215,28 +216,28 @@ class Actor:
         for text, pod in self.active_pods():
             # For any other pod, a Job's backoff would start now.
             if self.resource != "jobs" or state_of(pod) == "unready":
-                self.cluster.require("DELETE", self.pod_path(pod))
+                self.server.require("DELETE", self.pod_path(pod))
                 return text
         return None
 
     def evict(self) -> str | None:
         for text, pod in self.active_pods():
             eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod["metadata"]["name"]}}
-            code = self.cluster.write("POST", f"{self.pod_path(pod)}/eviction", eviction)
+            code = self.server.send("POST", f"{self.pod_path(pod)}/eviction", eviction).code
             return f"{text}: {code}"
         return None
 
     def toggle_label(self) -> str | None:
         for text, pod in self.active_pods():
             value = None if "app" in pod["metadata"].get("labels", {}) else NAME
-            self.cluster.require("PATCH", self.pod_path(pod), {"metadata": {"labels": {"app": value}}})
+            self.server.require("PATCH", self.pod_path(pod), {"metadata": {"labels": {"app": value}}})
             return text
         return None
 
     def set_cost(self) -> str | None:
         for text, pod in self.active_pods():
             cost = self.random.choice(["-1", "5"])
-            self.cluster.require("PATCH", self.pod_path(pod), {"metadata": {"annotations": {"controller.kubernetes.io/pod-deletion-cost": cost}}})
+            self.server.require("PATCH", self.pod_path(pod), {"metadata": {"annotations": {"controller.kubernetes.io/pod-deletion-cost": cost}}})
             return f"{text} to {cost}"
         return None
 
