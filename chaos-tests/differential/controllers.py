@@ -4,9 +4,10 @@ import argparse
 import re
 import sys
 import time
-from collections import Counter
 
-from controllers_intended import intended_reason
+from accepted import AcceptedDifferences, Mismatch
+from controller_conditions import load_accepted
+from full_run import check_stale_patterns, parse_with_full_option
 from polling import wait_until
 from workload_specs import NODES
 from workload_state import Cluster, Object, describe
@@ -17,18 +18,19 @@ SETTLE_SECONDS = 2.5
 # States that differ get longer, but less than a Job's first backoff.
 DIFFERENCE_SECONDS = 8
 STEP_TIMEOUT_SECONDS = 120
+FULL_RUN_SCRIPTS = 60
 
 
 class Script:
     """One workload in both clusters. It ends at the first difference that later steps would depend on."""
 
-    def __init__(self, clusters: list[Cluster], resource: str, seed: int, steps: int) -> None:
+    def __init__(self, clusters: list[Cluster], accepted: AcceptedDifferences, resource: str, seed: int, steps: int) -> None:
         self.actors = [Actor(cluster, resource, seed) for cluster in clusters]
+        self.accepted = accepted
         self.options = f"--resources {resource} --seed {seed} --scripts 1"
         self.steps = steps
         self.history: list[str] = []
         self.stepped_at = 0.0
-        self.intended: set[str] = set()
         self.reported: set[str] = set()
         self.is_done = False
 
@@ -54,8 +56,8 @@ class Script:
 
         expected, actual = (describe(actor.cluster, actor.namespace) for actor in self.actors)
         differing = [key for key in sorted(expected | actual) if expected.get(key) != actual.get(key)]
-        reasons = {key: intended_reason(key, expected, actual) for key in differing}
-        unexplained = [key for key in differing if not reasons[key] and key not in self.reported]
+        unaccepted = [key for key in differing if not self.accepted.would_accept(key, Mismatch(key, expected, actual))]
+        unexplained = [key for key in unaccepted if key not in self.reported]
 
         # Kubernetes does not update a budget when only its workload changes.
         if unexplained and self.actors[0].resync_budget():
@@ -63,7 +65,8 @@ class Script:
         if (unexplained or "pods" in differing) and self.quiet_seconds() < DIFFERENCE_SECONDS:
             return
 
-        self.intended |= {reason for reason in reasons.values() if reason}
+        for key in differing:
+            self.accepted.accept(key, Mismatch(key, expected, actual))
         if unexplained:
             self.report(unexplained, expected, actual)
 
@@ -95,7 +98,7 @@ def run(scripts: list[Script], parallel: int) -> None:
     wait_until("all scripts have ended", advance, timeout=None, interval=0.25)
 
 
-def main() -> int:
+def parse_arguments(words: list[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("kubernetes", help="kubeconfig of kube-apiserver")
     parser.add_argument("raftsman", help="kubeconfig of raftsman")
@@ -104,26 +107,32 @@ def main() -> int:
     parser.add_argument("--steps", type=int, default=25, help="in each script")
     parser.add_argument("--resources", default=".*", help=f"regular expression for {', '.join(WEIGHTS)}")
     parser.add_argument("--parallel", type=int, default=30, help="scripts that run at the same time")
-    arguments = parser.parse_args()
 
+    return parse_with_full_option(parser, words, {"scripts": FULL_RUN_SCRIPTS}, ["steps", "resources"])
+
+
+def main() -> int:
+    arguments = parse_arguments(sys.argv[1:])
     clusters = [Cluster(arguments.kubernetes), Cluster(arguments.raftsman)]
     for cluster in clusters:
         for node in NODES:
             cluster.server.require("POST", "/api/v1/nodes", {"metadata": {"name": node}})
             cluster.server.require("PATCH", f"/api/v1/nodes/{node}", {"spec": {"taints": None}})
 
+    accepted = load_accepted(clusters[0].server.version())
     resources = [resource for resource in WEIGHTS if re.fullmatch(arguments.resources, resource)]
     seeds = range(arguments.seed, arguments.seed + arguments.scripts)
-    scripts = [Script(clusters, resource, seed, arguments.steps) for seed in seeds for resource in resources]
+    scripts = [Script(clusters, accepted, resource, seed, arguments.steps) for seed in seeds for resource in resources]
 
     run(scripts, arguments.parallel)
 
-    for reason, count in Counter(reason for script in scripts for reason in script.intended).most_common():
-        print(f"intended, in {count} scripts: {reason}")
+    for line in accepted.report():
+        print(line)
+    has_stale_patterns = check_stale_patterns(accepted, arguments)
 
     failed = sum(bool(script.reported) for script in scripts)
     print(f"{len(scripts)} scripts, {sum(len(script.history) for script in scripts)} steps, {failed} scripts with other differences")
-    return 1 if failed or not scripts else 0
+    return 1 if failed or has_stale_patterns or not scripts else 0
 
 
 if __name__ == "__main__":

@@ -8,9 +8,13 @@ from random import Random
 
 import http_cases
 import proxies
-from gateway_intended import intended_reason
+from accepted import Mismatch
+from full_run import check_stale_patterns, parse_with_full_option
+from gateway_conditions import load_accepted
 from http_cases import Case
 from http_wire import Backend, Observation, exchange
+
+FULL_RUN_CASES = 100_000
 
 
 @lru_cache(maxsize=20000)
@@ -37,17 +41,21 @@ def shrink(backend: Backend, case: Case, difference: str) -> Case:
     return case
 
 
-def main() -> int:
+def parse_arguments(words: list[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("nginx", help="the nginx binary")
     parser.add_argument("raftsman", help="the raftsman binary")
     parser.add_argument("--seed", type=int, default=0, help="seed of the first case")
     parser.add_argument("--cases", type=int, default=10000)
-    arguments = parser.parse_args()
 
+    return parse_with_full_option(parser, words, {"cases": FULL_RUN_CASES})
+
+
+def main() -> int:
+    arguments = parse_arguments(sys.argv[1:])
+    accepted = load_accepted()
     backend = Backend()
     statuses: Counter[str] = Counter()
-    intended: Counter[str] = Counter()
     findings: set[str] = set()
 
     with proxies.running(arguments.nginx, arguments.raftsman, backend):
@@ -61,18 +69,18 @@ def main() -> int:
                 cause = f"{difference}: " + " ".join(f"{slot}={value!a}" for slot, value in smallest)
                 observations = observe(backend, smallest)
 
-                if reason := intended_reason(cause, *observations):
-                    intended[reason] += 1
-                elif cause not in findings:
+                if not accepted.accept(cause, Mismatch(difference, *observations)) and cause not in findings:
                     findings.add(cause)
                     print(f"{cause} (--seed {seed} --cases 1)")
                     for name, observation in zip(("nginx", "raftsman"), observations):
                         print(f"  {name}: {observation.get(difference, observation)!a:.200}")
 
-    for reason, count in intended.most_common():
-        print(f"intended, {count} times: {reason}")
+    for line in accepted.report():
+        print(line)
+    has_stale_patterns = check_stale_patterns(accepted, arguments)
+
     print(f"{statuses.total()} cases, {len(findings)} other differences; nginx's responses: {dict(statuses)}")
-    return 1 if findings or not statuses else 0
+    return 1 if findings or has_stale_patterns or not statuses else 0
 
 
 if __name__ == "__main__":

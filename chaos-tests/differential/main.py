@@ -8,6 +8,7 @@ from pathlib import Path
 
 from accepted import FILE, AcceptedDifferences
 from cases import check_tables
+from full_run import check_stale_patterns, parse_with_full_option
 from manifests import check_directory
 from replay import replay_report
 from rounds import run_round
@@ -18,7 +19,6 @@ from server import Server
 DEFAULT_REQUESTS = 10_000
 # The default run is too short to reach the rare differences.
 FULL_RUN_REQUESTS = 200_000
-ALL_KINDS = ".*"
 
 
 def parse_arguments(words: list[str]) -> argparse.Namespace:
@@ -26,24 +26,16 @@ def parse_arguments(words: list[str]) -> argparse.Namespace:
     parser.add_argument("kubernetes", help="kubeconfig of kube-apiserver")
     parser.add_argument("raftsman", help="kubeconfig of raftsman")
     parser.add_argument("--seed", type=int, default=0, help="seed of the first round")
-    parser.add_argument("--requests", type=int, help="start rounds until this many were compared")
-    parser.add_argument("--kinds", default=ALL_KINDS, help="regular expression; generated kinds are called Custom")
+    parser.add_argument("--requests", type=int, default=DEFAULT_REQUESTS, help="start rounds until this many were compared")
+    parser.add_argument("--kinds", default=".*", help="regular expression; generated kinds are called Custom")
     parser.add_argument("--shrink", type=int, default=100, help="attempts to shrink each difference")
     parser.add_argument("--manifests", type=Path, help="send this directory instead of generated objects")
     parser.add_argument("--replay", type=Path, help="send the examples of this report instead of generated objects")
     parser.add_argument("--cases", type=Path, nargs="+", help="only check these regression tables on both servers")
     parser.add_argument("--strict", action="store_true", help="report the intended and known differences too")
-    parser.add_argument("--full", action="store_true", help=f"a long run that also fails on an unused pattern of {FILE.name}")
     parser.add_argument("--report", type=Path, help="write the differences and their requests to this JSON file")
-    arguments = parser.parse_args(words)
 
-    is_narrowed = arguments.kinds != ALL_KINDS or arguments.requests is not None
-    if arguments.full and (is_narrowed or arguments.strict or arguments.manifests or arguments.replay or arguments.cases):
-        parser.error("--full cannot be combined with --kinds, --requests, --strict, --manifests, --replay or --cases")
-
-    if arguments.requests is None:
-        arguments.requests = FULL_RUN_REQUESTS if arguments.full else DEFAULT_REQUESTS
-    return arguments
+    return parse_with_full_option(parser, words, {"requests": FULL_RUN_REQUESTS}, ["kinds", "strict", "manifests", "replay", "cases"])
 
 
 def run_rounds(runner: Runner, resources: list[Resource], arguments: argparse.Namespace) -> None:
@@ -77,12 +69,9 @@ def print_report(runner: Runner) -> None:
 
 
 def conclude(runner: Runner, arguments: argparse.Namespace) -> int:
-    """Returns the exit code. A pattern that outlives its difference would hide the difference's return."""
-    stale = runner.accepted.unmatched() if arguments.full else []
-    for pattern in stale:
-        print(f"never matched: {pattern.regex.pattern} ({pattern.reason}); remove it from {FILE.name}, or make the generator reach it")
-
-    return 1 if runner.findings or stale or not runner.codes else 0
+    """Returns the exit code."""
+    has_stale_patterns = check_stale_patterns(runner.accepted, arguments)
+    return 1 if runner.findings or has_stale_patterns or not runner.codes else 0
 
 
 def main() -> int:

@@ -5,16 +5,17 @@ import json
 import re
 import sys
 import time
-from collections import Counter
 from pathlib import Path
 from uuid import uuid4
 
+from accepted import AcceptedDifferences
+from full_run import check_stale_patterns, parse_with_full_option
 from pod_cluster import Cluster
+from pod_conditions import PodMismatch, host_properties, load_accepted
 from pod_lifecycles import LIFECYCLES
 from pod_scenario import Object, Step
 from pod_state import is_at_rest, is_finished
 from pod_views import VIEWS
-from pods_intended import intended_reason
 from polling import wait_until
 
 FAMILIES = {"views": VIEWS, "lifecycles": LIFECYCLES}
@@ -26,13 +27,16 @@ DIFFERENCE_SECONDS = 45
 STUCK_SECONDS = 75
 # For pods that never stop changing.
 STEP_TIMEOUT_SECONDS = 300
+# The first pod that takes its group from its image has the seed 116.
+FULL_RUN_PODS = 200
 
 
 class Trial:
     """One pod in both clusters. It ends at the first step after which they differ."""
 
-    def __init__(self, clusters: list[Cluster], family: str, seed: int, features: list[str]) -> None:
+    def __init__(self, clusters: list[Cluster], accepted: AcceptedDifferences, family: str, seed: int, features: list[str]) -> None:
         self.clusters = clusters
+        self.accepted = accepted
         self.family = family
         self.seed = seed
         self.features = features
@@ -44,12 +48,11 @@ class Trial:
         self.stepped_at = 0.0
         self.changed_at = 0.0
 
-        self.intended: set[str] = set()
         self.differences: dict[str, tuple[object, object]] = {}
         self.is_done = False
 
     def with_features(self, features: list[str]) -> "Trial":
-        return Trial(self.clusters, self.family, self.seed, features)
+        return Trial(self.clusters, self.accepted, self.family, self.seed, features)
 
     def causes(self) -> set[str]:
         """The keys that differ, without the names of containers and files."""
@@ -100,12 +103,13 @@ class Trial:
             # Only one container has reported, and the statuses say why.
             differing = [key for key in differing if key.startswith(("status", "container", "process umask"))]
 
-        reasons = {key: intended_reason(key, expected, actual, self.scenario) for key in differing}
-        if not self.has_settled(differs=not all(reasons.values())):
+        mismatches = [PodMismatch(key, expected, actual, self.scenario) for key in differing]
+        differs = not all(self.accepted.would_accept(mismatch.key, mismatch) for mismatch in mismatches)
+        if not self.has_settled(differs):
             return
 
-        self.intended |= {reason for reason in reasons.values() if reason}
-        self.differences = {key: (expected.get(key), actual.get(key)) for key in differing if not reasons[key]}
+        unaccepted = [mismatch for mismatch in mismatches if not self.accepted.accept(mismatch.key, mismatch)]
+        self.differences = {mismatch.key: (mismatch.theirs, mismatch.ours) for mismatch in unaccepted}
 
         if not self.differences and (step := self.next_step()):
             self.take(step)
@@ -154,7 +158,7 @@ def shrink(trial: Trial, parallel: int) -> Trial:
     return next(filter(reproduces, [smallest, *reduced.values()]), trial)
 
 
-def main() -> int:
+def parse_arguments(words: list[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("kubernetes", help="kubeconfig of kube-apiserver")
     parser.add_argument("raftsman", help="kubeconfig of raftsman")
@@ -165,16 +169,30 @@ def main() -> int:
     parser.add_argument("--features", default=".*", help="regular expression for the features that a pod keeps")
     parser.add_argument("--shrink", type=int, default=5, help="pods with differences to shrink")
     parser.add_argument("--parallel", type=int, default=10, help="pods that run at the same time")
-    arguments = parser.parse_args()
 
+    return parse_with_full_option(parser, words, {"pods": FULL_RUN_PODS}, ["families", "features"])
+
+
+def main() -> int:
+    arguments = parse_arguments(sys.argv[1:])
     clusters = [Cluster(getattr(arguments, name), arguments.directory / name) for name in ("kubernetes", "raftsman")]
+
+    peer = clusters[0].server
+    runtime_version = peer.require("GET", "/api/v1/nodes/n1")["status"]["nodeInfo"]["containerRuntimeVersion"]
+    accepted = load_accepted(peer.version(), host_properties(runtime_version))
+
     trials = [
-        Trial(clusters, name, seed, [feature for feature in family.choose(seed) if re.fullmatch(arguments.features, feature)])
+        Trial(clusters, accepted, name, seed, [feature for feature in family.choose(seed) if re.fullmatch(arguments.features, feature)])
         for seed in range(arguments.seed, arguments.seed + arguments.pods)
         for name, family in FAMILIES.items()
         if re.fullmatch(arguments.families, name)
     ]
     run(trials, arguments.parallel)
+
+    # Before shrinking, whose pods would be counted too.
+    for line in accepted.report():
+        print(line)
+    has_stale_patterns = check_stale_patterns(accepted, arguments)
 
     failed = [trial for trial in trials if trial.differences]
     reported: set[str] = set()
@@ -186,13 +204,11 @@ def main() -> int:
 
     for index, trial in enumerate(examples):
         (shrink(trial, arguments.parallel) if index < arguments.shrink else trial).report()
-    for reason, count in Counter(reason for trial in trials for reason in trial.intended).most_common():
-        print(f"intended, in {count} pods: {reason}")
 
     values = sum(len(trial.states[0]) for trial in trials)
     steps = sum(len(trial.steps) for trial in trials)
     print(f"{len(trials)} pods, {steps} steps, {values} values, {len(failed)} pods with other differences")
-    return 1 if failed or not trials else 0
+    return 1 if failed or has_stale_patterns or not trials else 0
 
 
 if __name__ == "__main__":

@@ -33,4 +33,5 @@ kube-controller-manager --kubeconfig="${kubeconfigs[0]}" --leader-elect=false --
 await_start kubectl --kubeconfig "${kubeconfigs[0]}" get --raw /api/v1/namespaces/default/configmaps/kube-root-ca.crt
 
 read -ra options <<<"${DIFFERENTIAL_OPTIONS:-}"
-python3 -B -u chaos-tests/differential/controllers.py "${kubeconfigs[@]}" "${options[@]}"
+# Debian's Python, for its YAML module.
+/usr/bin/python3 -B -u chaos-tests/differential/controllers.py "${kubeconfigs[@]}" "${options[@]}"

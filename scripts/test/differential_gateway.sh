@@ -4,4 +4,5 @@
 set -euo pipefail
 
 read -ra options <<<"${DIFFERENTIAL_OPTIONS:-}"
-exec python3 -B -u chaos-tests/differential/gateway.py nginx "$RAFTSMAN" "${options[@]}"
+# Debian's Python, for its YAML module.
+exec /usr/bin/python3 -B -u chaos-tests/differential/gateway.py nginx "$RAFTSMAN" "${options[@]}"

@@ -48,4 +48,5 @@ for kubeconfig in "${kubeconfigs[@]}"; do
 done
 
 read -ra options <<<"${DIFFERENTIAL_OPTIONS:-}"
-python3 -B -u chaos-tests/differential/pods.py "${kubeconfigs[@]}" "$directory/pods" "${options[@]}"
+# Debian's Python, for its YAML module.
+/usr/bin/python3 -B -u chaos-tests/differential/pods.py "${kubeconfigs[@]}" "$directory/pods" "${options[@]}"
