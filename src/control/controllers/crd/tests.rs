@@ -268,7 +268,9 @@ proptest! {
 
             match (operation, cluster.view().get(&key)) {
                 (0, _) => cluster.remove(&key),
-                (1 | 2, _) => _ = plan_all_then_write(&mut cluster, &controller),
+                (1 | 2, _) => {
+                    plan_all_then_write(&mut cluster, &controller);
+                }
                 (_, Some(_)) => cluster.edit(&key, |crd| crd["spec"] = wanted["spec"].clone()),
                 (_, None) => {
                     cluster.put(wanted);

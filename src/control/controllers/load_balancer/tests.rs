@@ -349,7 +349,9 @@ proptest! {
                 5 => cluster.remove(&Key::new(&NODES, "", &format!("n{number}"))),
                 6 => cluster.compact(if number % 2 == 0 { &SERVICES } else { &NODES }),
                 7 if variant == 0 => pool = controller(POOLS),
-                _ if cluster.view().get(&key).is_some() => drop(step(&mut cluster, &pool, &key)),
+                _ if cluster.view().get(&key).is_some() => {
+                    step(&mut cluster, &pool, &key);
+                }
                 _ => {}
             }
             release_unlisted(&mut cluster);

@@ -245,14 +245,18 @@ mod tests {
 
                 match operation {
                     0 | 1 => cluster.remove(&Key::new(&NODES, "", &name)),
-                    2 | 3 => drop(cluster.put(node(&name, None))),
+                    2 | 3 => {
+                        cluster.put(node(&name, None));
+                    }
                     4 | 5 => {
                         let cidr = format!("10.244.{subnet}.{}", ["0/24", "7/24", "128/25", "0/23"][variant]);
                         cluster.put(node(&name, Some(&cidr)));
                     }
                     6 => cluster.compact(&NODES),
                     7 if variant == 0 => ipam = NodeIpam::new(&[(cluster_cidr, 24)]),
-                    8 => drop(cluster.step(&ipam, &all_nodes())),
+                    8 => {
+                        cluster.step(&ipam, &all_nodes());
+                    }
                     _ => {
                         let view = &views[(views.len() - 1).saturating_sub(variant / 2 * 3)];
                         let plan = ipam.plan(view, &all_nodes(), &cluster.now());

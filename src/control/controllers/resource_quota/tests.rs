@@ -154,9 +154,13 @@ proptest! {
             let resource = if variant == 0 { &*CONFIG_MAPS } else { &*PODS };
 
             match operation {
-                0..=2 => drop(cluster.put(object)),
+                0..=2 => {
+                    cluster.put(object);
+                }
                 3 => cluster.delete(object, None, None),
-                4 => drop(cluster.put(map)),
+                4 => {
+                    cluster.put(map);
+                }
                 5 | 6 => cluster.remove(&Key::new(resource, "x", &name)),
                 7 => cluster.compact(resource),
                 8 => cluster.advance(20),

@@ -102,7 +102,9 @@ mod tests {
                 views.push(cluster.view());
                 match operation {
                     0 => cluster.remove(&Key::new(&PODS, "x", &number.to_string())),
-                    1 | 2 => drop(cluster.put(pod(number, app, tier))),
+                    1 | 2 => {
+                        cluster.put(pod(number, app, tier));
+                    }
                     3 => cluster.compact(&PODS),
                     _ => {
                         let view = &views[(views.len() - 1).saturating_sub(tier)];

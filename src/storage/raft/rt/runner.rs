@@ -156,7 +156,9 @@ impl Worker {
                     let _ = end.await;
                 }
             }
-            Self::Task(end) => drop(end.await),
+            Self::Task(end) => {
+                let _ = end.await;
+            }
         }
     }
 }

@@ -125,14 +125,18 @@ impl DirEntries {
 
 fn apply(names: &mut BTreeMap<String, Inode>, change: &DirChange) {
     match change {
-        DirChange::Added(name, inode) => drop(names.insert(name.clone(), inode.clone())),
+        DirChange::Added(name, inode) => {
+            names.insert(name.clone(), inode.clone());
+        }
         // If its creation was undone there is nothing to rename.
         DirChange::Renamed(from, to) => {
             if let Some(inode) = names.remove(from) {
                 names.insert(to.clone(), inode);
             }
         }
-        DirChange::Removed(name) => drop(names.remove(name)),
+        DirChange::Removed(name) => {
+            names.remove(name);
+        }
     }
 }
 
