@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 
 pub(super) struct DefaultTolerationSeconds;
 
-const TAINTS: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
+const NOT_READY: &str = "node.kubernetes.io/not-ready";
+const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 
 impl AdmissionPlugin for DefaultTolerationSeconds {
     fn name(&self) -> &'static str {
@@ -29,7 +30,7 @@ impl AdmissionPlugin for DefaultTolerationSeconds {
 fn add_missing(pod: &mut Value, seconds: i64) {
     let mut tolerations = pod.list("spec.tolerations").to_vec();
     let old_len = tolerations.len();
-    for taint in TAINTS {
+    for taint in [NOT_READY, UNREACHABLE] {
         if !tolerations.iter().any(|toleration| tolerates(toleration, taint)) {
             tolerations.push(json!({
                 "key": taint, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": seconds,
@@ -52,12 +53,12 @@ mod tests {
 
     #[test]
     fn added_toleration_uses_configured_seconds() {
-        let own = json!({ "key": TAINTS[1], "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 7 });
+        let own = json!({ "key": UNREACHABLE, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 7 });
         for seconds in [0, 300] {
             let mut pod = json!({ "spec": { "tolerations": [own] } });
             add_missing(&mut pod, seconds);
             let added =
-                json!({ "key": TAINTS[0], "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": seconds });
+                json!({ "key": NOT_READY, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": seconds });
             assert_eq!(pod["spec"]["tolerations"], json!([own, added]));
         }
     }
@@ -66,9 +67,9 @@ mod tests {
     fn explicit_tolerations_win() {
         for (own, added) in [
             (json!([]), 2),
-            (json!([{ "key": TAINTS[0], "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 60 }]), 1),
+            (json!([{ "key": NOT_READY, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 60 }]), 1),
             (json!([{ "operator": "Exists" }]), 0),
-            (json!([{ "key": TAINTS[0], "effect": "NoSchedule", "operator": "Exists" }]), 2),
+            (json!([{ "key": NOT_READY, "effect": "NoSchedule", "operator": "Exists" }]), 2),
         ] {
             let old_len = own.as_array().map_or(0, Vec::len);
             let mut pod = json!({ "spec": { "tolerations": own } });

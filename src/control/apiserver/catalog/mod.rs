@@ -118,7 +118,9 @@ impl Catalog {
             let custom: Vec<_> = self.crds_of(name).flat_map(|crd| &crd.published).collect();
             match Group::new(name, &custom) {
                 Some(group) => groups.insert_mut(name, group),
-                None => _ = groups.remove_mut(name),
+                None => {
+                    groups.remove_mut(name);
+                }
             }
         }
 

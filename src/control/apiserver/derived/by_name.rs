@@ -55,7 +55,9 @@ impl<T> Index for ByName<T> {
 
             match value {
                 Some(value) => self.values.insert_mut(key.object.name.clone(), value),
-                None => _ = self.values.remove_mut(key.name()),
+                None => {
+                    self.values.remove_mut(key.name());
+                }
             }
         }
     }

@@ -20,8 +20,10 @@ pub(crate) struct TargetRef<'a> {
 
 impl<'a> TargetRef<'a> {
     fn parse(&self) -> Result<SchemeNamePort<'a>, Status> {
+        let singular = if self.plural == "pods" { "pod" } else { "service" };
+
         SchemeNamePort::parse(self.name)
-            .ok_or_else(|| Status::bad_request(format!("invalid {} request {:?}", singular(self.plural), self.name)))
+            .ok_or_else(|| Status::bad_request(format!("invalid {singular} request {:?}", self.name)))
     }
 
     /// The name without scheme and port.
@@ -147,10 +149,6 @@ impl DialTarget {
             Route::External(address) => address.to_string(),
         }
     }
-}
-
-fn singular(plural: &str) -> &str {
-    plural.strip_suffix('s').unwrap_or(plural)
 }
 
 fn get_object(view: &View, plural: &str, namespace: &str, name: &str) -> Result<Value, Status> {

@@ -102,7 +102,9 @@ fn set<T: Spec>(entries: &mut PersistentMap<Arc<str>, Entry<T>>, name: &str, obj
 
     match stored.or_else(mandatory) {
         Some(entry) => entries.insert_mut(name.into(), entry),
-        None => _ = entries.remove_mut(name),
+        None => {
+            entries.remove_mut(name);
+        }
     }
 }
 

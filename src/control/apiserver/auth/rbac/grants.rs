@@ -80,7 +80,9 @@ impl Grants {
 
         edit_nested(&mut self.roles, key.object.namespace.clone(), |roles| match rules {
             Some(rules) => roles.insert_mut(key.object.name.clone(), rules),
-            None => _ = roles.remove_mut(key.name()),
+            None => {
+                roles.remove_mut(key.name());
+            }
         });
     }
 

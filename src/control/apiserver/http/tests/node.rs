@@ -119,7 +119,9 @@ impl Agent for EchoAgent {
             let _ = sender.send(output(Output::Stdout(start.command.join(" ").into()))).await;
             while let Ok(Some(message)) = inputs.message().await {
                 match message.input {
-                    Some(Input::Stdin(data)) => _ = sender.send(output(Output::Stderr(data))).await,
+                    Some(Input::Stdin(data)) => {
+                        let _ = sender.send(output(Output::Stderr(data))).await;
+                    }
                     Some(Input::StdinClosed(_)) => break,
                     _ => {}
                 }

@@ -16,6 +16,8 @@ const SEEDS: &str = include_str!("../../../../../../chaos-tests/differential/see
 
 /// Custom resources have all but the last.
 const ENCODINGS: [&str; 4] = ["application/json", "application/yaml", cbor::CONTENT_TYPE, protobuf::CONTENT_TYPE];
+/// Custom resources have no Protobuf form.
+const CUSTOM_ENCODINGS: [&str; 3] = ["application/json", "application/yaml", cbor::CONTENT_TYPE];
 
 const MAX_PRUNING_ROUNDS: usize = 100;
 
@@ -236,7 +238,7 @@ async fn generated_objects_round_trip() {
 
 #[tokio::test]
 async fn generated_custom_resources_round_trip() {
-    let mut checker = Checker::new(&ENCODINGS[..3]).await;
+    let mut checker = Checker::new(&CUSTOM_ENCODINGS).await;
     let crd: Value = serde_yaml::from_str(include_str!("widgets.yaml")).unwrap();
     establish(&checker.client, &crd).await;
 
