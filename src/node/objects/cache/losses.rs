@@ -101,6 +101,7 @@ impl ObjectCache {
                 || self.unreadable.contains(&(*resource, name))
         })?;
 
-        Some(format!("{} {name:?}", resource.trim_end_matches('s')))
+        let singular = if resource == SECRETS { "secret" } else { "configmap" };
+        Some(format!("{singular} {name:?}"))
     }
 }

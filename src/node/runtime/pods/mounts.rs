@@ -20,7 +20,9 @@ pub(crate) fn normalize(path: &Path) -> PathBuf {
     for component in path.components() {
         match component {
             Component::Normal(name) => normal.push(name),
-            Component::ParentDir => _ = normal.pop(),
+            Component::ParentDir => {
+                normal.pop();
+            }
             _ => {}
         }
     }
