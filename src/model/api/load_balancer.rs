@@ -20,10 +20,11 @@ pub const CLASS: &str = "raftsman.io/load-balancer";
 pub const ADDRESSES_ANNOTATION: &str = "raftsman.io/load-balancer-ips";
 /// On a Service: the pool to allocate addresses from.
 pub const POOL_ANNOTATION: &str = "raftsman.io/load-balancer-pool";
-/// On a Service: Services in a namespace with the same value share their addresses. MetalLB's names are accepted
-/// because charts set them.
-pub const SHARING_ANNOTATIONS: [&str; 3] =
-    ["raftsman.io/load-balancer-sharing-key", "metallb.io/allow-shared-ip", "metallb.universe.tf/allow-shared-ip"];
+/// On a Service: Services in a namespace with the same value share their addresses.
+pub const SHARING_ANNOTATION: &str = "raftsman.io/load-balancer-sharing-key";
+/// MetalLB's names are accepted because charts set them.
+const SHARING_ANNOTATIONS: [&str; 3] =
+    [SHARING_ANNOTATION, "metallb.io/allow-shared-ip", "metallb.universe.tf/allow-shared-ip"];
 /// On a Node: its agent can announce load balancer addresses.
 pub const ANNOUNCER_ANNOTATION: &str = "raftsman.io/carries-addresses";
 /// On a Node: the ports that its host uses, as in `TCP/22,UDP/123`. Without it, no Service gets the node's address.

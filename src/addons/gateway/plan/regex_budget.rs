@@ -7,7 +7,8 @@ use crate::plan::regex_cost::class_cost;
 use regex::Regex;
 
 /// The `regex` crate does not report sizes, so an expression is charged the smallest of these limits that it fits.
-const SIZE_CLASSES: [usize; 4] = [16 << 10, 64 << 10, 256 << 10, MAX_REGEX_BYTES];
+const SMALLEST_SIZE_CLASS: usize = 16 << 10;
+const LARGER_SIZE_CLASSES: [usize; 3] = [64 << 10, 256 << 10, MAX_REGEX_BYTES];
 
 /// The longest expression of a tenant, and the longest parameter that nginx accepts.
 const MAX_TENANT_PATTERN_BYTES: usize = 4096;
@@ -82,8 +83,8 @@ impl RegexBudget<'_> {
         self.charge_parsing(&format!("^(?:{text})$"), copies).map_err(rejected)?;
 
         let mut tried = 0;
-        let mut larger_classes = SIZE_CLASSES[1..].iter();
-        let mut size = SIZE_CLASSES[0];
+        let mut larger_classes = LARGER_SIZE_CLASSES.iter();
+        let mut size = SMALLEST_SIZE_CLASS;
 
         let problem = loop {
             let bytes = size.saturating_mul(copies);
@@ -108,7 +109,7 @@ impl RegexBudget<'_> {
 
 /// The number of the smallest expressions that fill a budget.
 #[cfg(test)]
-pub const MAX_EXPRESSIONS: usize = (32 << 20) / SIZE_CLASSES[0];
+pub const MAX_EXPRESSIONS: usize = (32 << 20) / SMALLEST_SIZE_CLASS;
 
 #[cfg(test)]
 mod tests {

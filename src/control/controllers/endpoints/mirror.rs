@@ -188,7 +188,10 @@ mod tests {
         let addresses: Vec<Value> = addresses.iter().map(|ip| json!({"ip": ip})).collect();
         json!({
             "apiVersion": "v1", "kind": "Endpoints",
-            "metadata": {"name": "db", "namespace": "x", "labels": {"team": "a"}, "annotations": {NOT_COPIED[1]: "{}", "a": "b"}},
+            "metadata": {
+                "name": "db", "namespace": "x", "labels": {"team": "a"},
+                "annotations": {"kubectl.kubernetes.io/last-applied-configuration": "{}", "a": "b"},
+            },
             "subsets": [{
                 "addresses": addresses, "notReadyAddresses": [{"ip": "192.0.2.99"}, {"ip": "2001:db8::1"}],
                 "ports": [{"name": "sql", "port": 5432, "protocol": "TCP"}],

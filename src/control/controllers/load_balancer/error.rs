@@ -1,7 +1,7 @@
 //! Why a Service gets no load balancer IP from the pools. The texts appear in Events.
 
 use super::allocator::IpFamily;
-use raftsman_api::load_balancer::SHARING_ANNOTATIONS;
+use raftsman_api::load_balancer::SHARING_ANNOTATION;
 use std::net::{AddrParseError, IpAddr};
 
 #[derive(Debug, thiserror::Error)]
@@ -28,7 +28,7 @@ pub(super) enum AllocationError {
 /// Why two Services cannot share an address.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SharingConflict {
-    #[error("only Services of one namespace with the same annotation {} share an address", SHARING_ANNOTATIONS[0])]
+    #[error("only Services of one namespace with the same annotation {} share an address", SHARING_ANNOTATION)]
     DifferentKey,
     #[error("both Services use {protocol} port {port}")]
     SamePort { protocol: String, port: i32 },

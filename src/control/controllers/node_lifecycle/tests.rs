@@ -58,8 +58,8 @@ impl Fixture {
     }
 }
 
-const LOST: [&str; 3] =
-    ["own:NoExecute", "node.kubernetes.io/unreachable:NoSchedule", "node.kubernetes.io/unreachable:NoExecute"];
+const EVICTING_TAINT: &str = "node.kubernetes.io/unreachable:NoExecute";
+const LOST: [&str; 3] = ["own:NoExecute", "node.kubernetes.io/unreachable:NoSchedule", EVICTING_TAINT];
 
 #[test]
 fn silent_node_is_lost_after_the_grace_period_and_recovers_with_a_status_report() {
@@ -152,7 +152,7 @@ fn no_eviction_when_all_nodes_are_lost() {
 /// The names of the nodes with the `unreachable` `NoExecute` taint.
 fn evicted(fixture: &Fixture) -> Vec<String> {
     let names = fixture.cluster.names(&NODES);
-    names.into_iter().filter(|name| fixture.taints(name).contains(&LOST[2].to_owned())).collect()
+    names.into_iter().filter(|name| fixture.taints(name).contains(&EVICTING_TAINT.to_owned())).collect()
 }
 
 fn names(count: usize) -> Vec<String> {

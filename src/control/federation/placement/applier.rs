@@ -33,8 +33,10 @@ const OLDER_THAN_COPY: &str =
 const UNKNOWN_REPLICAS: &str = "the hub has no record of this copy, and would stop some of its replicas; \
     change the template to confirm that";
 
-const REPLICA_COUNTS: [&str; 5] =
+const DEPLOYMENT_COUNTS: [&str; 5] =
     ["replicas", "readyReplicas", "availableReplicas", "updatedReplicas", "terminatingReplicas"];
+const STATEFUL_SET_COUNTS: [&str; 4] = ["replicas", "readyReplicas", "availableReplicas", "updatedReplicas"];
+const REPLICA_SET_COUNTS: [&str; 3] = ["replicas", "readyReplicas", "availableReplicas"];
 pub(super) const SCALE_COUNTS: [&str; 2] = ["replicas", "readyReplicas"];
 pub(super) const JOB_COUNTS: [&str; 4] = ["active", "ready", "succeeded", "failed"];
 const DAEMON_COUNTS: [&str; 5] =
@@ -60,9 +62,9 @@ pub enum Operation {
 /// The status fields of a resource that are summed over clusters.
 pub(super) fn summed_counts(resource: &Resource) -> &'static [&'static str] {
     match resource.as_str() {
-        "apps/deployments" => &REPLICA_COUNTS,
-        "apps/statefulsets" => &REPLICA_COUNTS[..4],
-        "apps/replicasets" | "replicationcontrollers" => &REPLICA_COUNTS[..3],
+        "apps/deployments" => &DEPLOYMENT_COUNTS,
+        "apps/statefulsets" => &STATEFUL_SET_COUNTS,
+        "apps/replicasets" | "replicationcontrollers" => &REPLICA_SET_COUNTS,
         "apps/daemonsets" => &DAEMON_COUNTS,
         _ => &[],
     }

@@ -309,7 +309,11 @@ fn a_failed_deletion_is_reported_and_resumed() {
         errors.len() == 2 && errors.iter().all(|error| format!("{error:#}").contains("still a mount point")),
         "{errors:?}"
     );
-    assert!(machine.path(CONFIG).exists() && !host.store_dir().exists() && !machine.path(OWN[0]).exists());
+    assert!(
+        machine.path(CONFIG).exists()
+            && !host.store_dir().exists()
+            && !machine.path("etc/raftsman/pki/ca.key").exists()
+    );
 
     unmount_below(&machine.root);
     reset(&host, FileOptions::default());

@@ -70,7 +70,7 @@ pub fn describe(replica: &Replica) -> Vec<String> {
             let certificate = port.certificate(Some(host)).map(|key| key.cert.clone());
             let stream = port.stream(host).map(|stream| (stream.terminate, route(stream.route)));
             let request = port.certificate_request(host);
-            let is_misdirected = port.is_misdirected(HOSTS[0], host);
+            let is_misdirected = port.is_misdirected("one.test", host);
             lines.push(format!("{listener:?} {host}: {certificate:?} {stream:?} {request:?} {is_misdirected}"));
         }
     }

@@ -9,8 +9,11 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
+const AMPLE_MEMORY: usize = 512 << 20;
+const SMALL_MEMORY: usize = 1 << 20;
+const TINY_MEMORY: usize = 384 << 10;
 /// With the smaller ones, namespaces reach their limits and the total.
-const MEMORY_SIZES: [usize; 5] = [512 << 20, 512 << 20, 4 << 20, 1 << 20, 384 << 10];
+const MEMORY_SIZES: [usize; 5] = [AMPLE_MEMORY, AMPLE_MEMORY, 4 << 20, SMALL_MEMORY, TINY_MEMORY];
 
 type Generate = fn(&mut Choices) -> Value;
 
@@ -149,7 +152,7 @@ proptest! {
 
     #[test]
     fn the_same_claims_are_dropped_as_in_a_plan_of_everything(
-        memory_bytes in prop::sample::select(&MEMORY_SIZES[3..]),
+        memory_bytes in prop::sample::select(vec![SMALL_MEMORY, TINY_MEMORY]),
         seeds in prop::collection::vec(any::<u64>().no_shrink(), 15..30),
     ) {
         Cluster::new(memory_bytes).check(seeds, objects::many_claims)?;
@@ -159,7 +162,7 @@ proptest! {
     fn tenants_get_the_same_room_for_hosts_as_in_a_plan_of_everything(
         seeds in prop::collection::vec(any::<u64>().no_shrink(), 5..20),
     ) {
-        let mut cluster = Cluster::new(MEMORY_SIZES[0]);
+        let mut cluster = Cluster::new(AMPLE_MEMORY);
         cluster.put(objects::tenant("a"));
 
         cluster.check(seeds, objects::tenant_or_hosts)?;

@@ -126,7 +126,10 @@ mod tests {
             kind.default(&mut pod);
             kind.validate(&pod).len()
         };
-        assert_eq!([NAMES[1], NAMES[1], NAMES[1], NAMES[2]].map(causes), [0, 0, 0, 1]);
+        let annotated = "kube-api-access-aaaaa";
+        let renamed = "kube-api-access-bbbbb";
+
+        assert_eq!([annotated, annotated, annotated, renamed].map(causes), [0, 0, 0, 1]);
     }
 
     #[test]

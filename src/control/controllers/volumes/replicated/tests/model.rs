@@ -390,7 +390,7 @@ fn a_volume_keeps_its_data_and_heals_whatever_the_masters_miss_or_forget() {
 
         // Half of the runs begin with a volume in use, and with a backup from before it had any copy.
         if seed % 2 == 0 {
-            world.move_pod(NODES[0]);
+            world.move_pod("n1");
             (0..CALM_ROUNDS / 4).for_each(|_| world.calm_round());
         }
         (0..FAULTY_STEPS).for_each(|_| world.faulty_step());
