@@ -8,6 +8,7 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use kube::Client;
+use raftsman_apimachinery::plural::guess_plural;
 use raftsman_util::task;
 use serde_json::{Value, json};
 use std::convert::Infallible;
@@ -80,7 +81,7 @@ impl StatusServer {
         let _permit = self.reviews.acquire().await.ok()?;
 
         let body = json!({ "apiVersion": api_version, "kind": kind, "spec": spec }).to_string();
-        let path = format!("/apis/{api_version}/{}s", kind.to_ascii_lowercase());
+        let path = format!("/apis/{api_version}/{}", guess_plural(kind));
         let request = Request::post(path).header("content-type", "application/json").body(body.into_bytes()).ok()?;
 
         let result = self.client.get()?.request::<Value>(request).await;

@@ -3,7 +3,7 @@
 use crate::members::CommonFlags;
 use clap::{Args, Subcommand};
 use http::Method;
-use raftsman_client::output::columns;
+use raftsman_client::output::{columns, pluralize};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::process::ExitCode;
@@ -88,10 +88,6 @@ impl MasterEncryption {
 
         text
     }
-}
-
-fn pluralize(number: u64, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
 fn rows(response: &Value) -> Vec<MasterEncryption> {

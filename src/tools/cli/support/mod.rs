@@ -17,6 +17,7 @@ use archive::Bundle;
 use clap::Args;
 use raftsman_client::duration_flags::parse_duration;
 use raftsman_client::kubeconfig::Target;
+use raftsman_client::output::pluralize;
 use raftsman_client::output::warnings::warn;
 use raftsman_config::ConfigFileError;
 use raftsman_support::{HostReport, LogSource};
@@ -64,8 +65,8 @@ pub async fn run(options: &SupportBundleOptions) -> anyhow::Result<ExitCode> {
     let (hosts, problems) = bundle.finish()?;
     problems.iter().for_each(|problem| warn(problem));
 
-    let plural = if hosts == 1 { "" } else { "s" };
-    raftsman_client::outln!("Wrote {} with {hosts} host{plural}. Review it before you share it.", path.display());
+    let hosts = pluralize(hosts as u64, "host");
+    raftsman_client::outln!("Wrote {} with {hosts}. Review it before you share it.", path.display());
     Ok(ExitCode::SUCCESS)
 }
 

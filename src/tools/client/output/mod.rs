@@ -135,6 +135,12 @@ impl ErrorReporter {
     }
 }
 
+/// A number with a regular English noun, such as `1 host` or `2 hosts`.
+pub fn pluralize(number: u64, noun: &str) -> String {
+    let suffix = if number == 1 { "" } else { "s" };
+    format!("{number} {noun}{suffix}")
+}
+
 #[cfg(test)]
 mod tests {
     use super::{ClientError, error_prefix, format_error};

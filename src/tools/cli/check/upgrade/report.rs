@@ -2,7 +2,7 @@
 
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::At;
-use raftsman_client::output::escape;
+use raftsman_client::output::{escape, pluralize};
 use raftsman_util::version::RELEASE;
 use serde_json::Value;
 use std::fmt;
@@ -99,7 +99,7 @@ impl fmt::Display for Report {
 
         let findings = self.findings();
         let unknown = self.entries.len() - findings;
-        let plural = if findings == 1 { "" } else { "s" };
-        writeln!(out, "Upgrade check for {RELEASE}: {findings} finding{plural}, {unknown} unknown.")
+        let findings = pluralize(findings as u64, "finding");
+        writeln!(out, "Upgrade check for {RELEASE}: {findings}, {unknown} unknown.")
     }
 }
