@@ -4,7 +4,6 @@ use crate::fixtures::pod_gc;
 use crate::job::fixture::{COMPLETE, Fixture};
 use crate::job::{IndexSet, JobController, job_pods};
 use proptest::prelude::*;
-use proptest::test_runner::FileFailurePersistence;
 use raftsman_apimachinery::value::{At, set};
 use raftsman_reconciler::Controller;
 use raftsman_state::Key;
@@ -158,68 +157,75 @@ impl Model {
     }
 }
 
+/// Whatever happens and wherever the controller stops, each pod is eventually counted once and the Job completes.
+fn check_counts(indexed: bool, completions: i64, steps: Vec<Step>) -> Result<(), TestCaseError> {
+    let mode = if indexed { "Indexed" } else { "NonIndexed" };
+    let fixture = Fixture::new(json!({
+        "completions": completions, "parallelism": 2, "completionMode": mode, "backoffLimit": 1000,
+    }));
+    let mut model =
+        Model { fixture, indexed, succeeded: BTreeMap::new(), failed: BTreeSet::new(), deleted: BTreeSet::new() };
+
+    for step in steps {
+        model.apply(step);
+    }
+
+    model.apply(Step::Parallelism(3));
+    model.apply(Step::Suspend(false));
+    for _ in 0..60 {
+        model.fixture.settle();
+        model.apply(Step::Advance);
+        for key in model.fixture.pods() {
+            let pod = model.fixture.cluster.json(&key);
+            if pod.has("metadata.deletionTimestamp") {
+                model.deleted.insert(pod.text("metadata.uid").to_owned());
+            }
+        }
+
+        model.fixture.finish_terminating();
+        for key in model.fixture.active() {
+            model.fixture.run(&key);
+            model.finish(&key, true);
+        }
+        model.check();
+    }
+
+    model.fixture.settle();
+    // A Job whose last pod finishes while suspended completes without resuming.
+    let mut conditions = model.fixture.conditions();
+    conditions.retain(|condition| !condition.starts_with("Suspended:"));
+    prop_assert_eq!(conditions, COMPLETE);
+    prop_assert!(model.fixture.count("succeeded") >= completions);
+    prop_assert!(model.fixture.status().list("uncountedTerminatedPods.succeeded").is_empty());
+
+    if indexed {
+        prop_assert_eq!(model.fixture.count("succeeded"), completions, "each index once");
+    } else {
+        // Every pod that succeeded by itself is counted; deleted pods may or may not be.
+        let min = model.succeeded.len();
+        let max = model.succeeded.len() + model.deleted.len();
+        let succeeded_count = usize::try_from(model.fixture.count("succeeded")).unwrap();
+        prop_assert!((min..=max).contains(&succeeded_count), "{} not in {}..={}", succeeded_count, min, max);
+    }
+
+    let min = model.failed.len();
+    let max = model.failed.len() + model.deleted.len();
+    let failed_count = usize::try_from(model.fixture.count("failed")).unwrap();
+    prop_assert!((min..=max).contains(&failed_count), "failed: {} not in {}..={}", failed_count, min, max);
+
+    Ok(())
+}
+
+#[test]
+fn a_job_completes_although_a_new_pod_is_force_deleted() {
+    check_counts(false, 2, vec![Step::Plan, Step::Plan, Step::ForceDelete(0), Step::Run(0), Step::Gc]).unwrap();
+}
+
 proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: 128,
-        failure_persistence: Some(Box::new(FileFailurePersistence::WithSource("proptest-regressions"))),
-        ..ProptestConfig::default()
-    })]
-    /// Whatever happens and wherever the controller stops, each pod is eventually counted once and the Job completes.
+    #![proptest_config(ProptestConfig::with_cases(128))]
+
     #[test]
     fn completions_are_counted_exactly(indexed: bool, completions in 1..6_i64, steps in prop::collection::vec(step(), 0..100)) {
-        let mode = if indexed { "Indexed" } else { "NonIndexed" };
-        let fixture = Fixture::new(json!({
-            "completions": completions, "parallelism": 2, "completionMode": mode, "backoffLimit": 1000,
-        }));
-        let mut model = Model {
-            fixture, indexed, succeeded: BTreeMap::new(), failed: BTreeSet::new(), deleted: BTreeSet::new(),
-        };
-
-        for step in steps {
-            model.apply(step);
-        }
-
-        model.apply(Step::Parallelism(3));
-        model.apply(Step::Suspend(false));
-        for _ in 0..60 {
-            model.fixture.settle();
-            model.apply(Step::Advance);
-            for key in model.fixture.pods() {
-                let pod = model.fixture.cluster.json(&key);
-                if pod.has("metadata.deletionTimestamp") {
-                    model.deleted.insert(pod.text("metadata.uid").to_owned());
-                }
-            }
-
-            model.fixture.finish_terminating();
-            for key in model.fixture.active() {
-                model.fixture.run(&key);
-                model.finish(&key, true);
-            }
-            model.check();
-        }
-
-        model.fixture.settle();
-        // A Job whose last pod finishes while suspended completes without resuming.
-        let mut conditions = model.fixture.conditions();
-        conditions.retain(|condition| !condition.starts_with("Suspended:"));
-        prop_assert_eq!(conditions, COMPLETE);
-        prop_assert!(model.fixture.count("succeeded") >= completions);
-        prop_assert!(model.fixture.status().list("uncountedTerminatedPods.succeeded").is_empty());
-
-        if indexed {
-            prop_assert_eq!(model.fixture.count("succeeded"), completions, "each index once");
-        } else {
-            // Every pod that succeeded by itself is counted; deleted pods may or may not be.
-            let min = model.succeeded.len();
-            let max = model.succeeded.len() + model.deleted.len();
-            let succeeded_count = usize::try_from(model.fixture.count("succeeded")).unwrap();
-            prop_assert!((min..=max).contains(&succeeded_count), "{} not in {}..={}", succeeded_count, min, max);
-        }
-
-        let min = model.failed.len();
-        let max = model.failed.len() + model.deleted.len();
-        let failed_count = usize::try_from(model.fixture.count("failed")).unwrap();
-        prop_assert!((min..=max).contains(&failed_count), "failed: {} not in {}..={}", failed_count, min, max);
+        check_counts(indexed, completions, steps)?;
     }
 }

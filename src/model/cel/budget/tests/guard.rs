@@ -249,7 +249,7 @@ fn value() -> impl Strategy<Value = Json> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 1000, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 1000, ..ProptestConfig::default() })]
 
     #[test]
     fn token_sequences_never_panic(fragments in prop::collection::vec(prop::sample::select(FRAGMENTS), 0..12), object in value()) {
