@@ -1,136 +1,10 @@
-//! Plans a membership change as a list of steps, or rejects it. Pure, without I/O.
+//! The conditions and steps of each membership change.
 
-use crate::member::membership::record::{DesiredRole, Record, Records};
+use super::{Lag, MAX_PROMOTION_LAG, MemberStatus, Plan, PlanError, PlanResult, Roster, Step};
+use crate::member::membership::record::{DesiredRole, Record};
 use crate::raft::types::Member;
-use raftsman_state::store::{MAX_VOTERS, MemberChange};
-use std::collections::{BTreeMap, BTreeSet};
-
-/// A learner that lags by at most this many entries may be promoted: catching up takes less time than an election.
-pub(crate) const MAX_PROMOTION_LAG: u64 = 1024;
-
-/// Whether a learner must have caught up to be promoted.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Lag {
-    Check,
-    Ignore,
-}
-
-/// One member as the leader sees it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct MemberStatus {
-    pub(crate) member: Member,
-    /// Whether the member responds to the leader's heartbeats.
-    pub(crate) is_responsive: bool,
-    /// Number of entries that the member lacks; `None` if unknown.
-    pub(crate) lag: Option<u64>,
-}
-
-/// The input of planning. The membership is the newest in the leader's log, and is not joint.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Roster {
-    pub(crate) leader: u64,
-    pub(crate) voters: BTreeSet<u64>,
-    pub(crate) tiebreakers: BTreeSet<u64>,
-    pub(crate) members: BTreeMap<u64, MemberStatus>,
-    pub(crate) records: Records,
-}
-
-/// One step of a plan. Each is one log entry, except [`Step::ChangeVoters`], which is a joint and a final one.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Step {
-    WriteRecord(Record),
-    AddLearner(u64, Member),
-    /// Changes the voters. Removed voters become learners (`retain`) or leave the cluster.
-    ChangeVoters {
-        add: BTreeSet<u64>,
-        remove: BTreeSet<u64>,
-        retain: bool,
-    },
-    /// A member about to be removed stops accepting client writes and waits for the outcome of those in flight.
-    Drain(u64),
-    RemoveLearner(u64),
-    /// Changes a name or address. With `verify`, the member must respond there first.
-    UpdateMember {
-        id: u64,
-        to: Member,
-        verify: bool,
-    },
-    /// Transfers leadership to this voter; the next leader does the rest.
-    TransferLeadership(u64),
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum PlanError {
-    Rejected(String),
-    NotFound(String),
-    /// Can be retried once the learner has caught up.
-    Lagging(String),
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Plan {
-    /// The member concerned.
-    pub(crate) member: u64,
-    /// Empty if there is nothing to do.
-    pub(crate) steps: Vec<Step>,
-    /// Advice for the operator.
-    pub(crate) advice: String,
-}
-
-type PlanResult = Result<Plan, PlanError>;
-
-/// Plans a change.
-///
-/// # Errors
-///
-/// The reason why the change is not allowed, naming the members concerned.
-pub(crate) fn plan(roster: &Roster, change: &MemberChange) -> PlanResult {
-    match change {
-        MemberChange::Add { name, address, voter, replaces, key } => roster.add(name, address, *voter, *replaces, key),
-        MemberChange::Promote { member, force: false } => roster.promote(*member, Lag::Check),
-        MemberChange::Promote { member, force: true } => roster.promote(*member, Lag::Ignore),
-        MemberChange::Demote { member } => roster.demote(*member),
-        MemberChange::Remove { member } => roster.remove(*member),
-        MemberChange::Replace { member, with } => roster.replace(*member, *with),
-        MemberChange::Update { member, name, address, force } => {
-            roster.update(*member, name.as_deref(), address.as_deref(), *force)
-        }
-        MemberChange::Transfer { to } => roster.transfer(*to),
-    }
-}
-
-/// Plans the next steps that a leader takes on its own: finishing a change that another leader started, or promoting a
-/// learner that has caught up. A change that never reached the membership is rolled back. Call again after executing
-/// the steps.
-pub(crate) fn plan_reconcile(roster: &Roster) -> Vec<Step> {
-    for (record, _) in roster.records.values().filter(|(record, _)| roster.members.contains_key(&record.id)) {
-        let is_voter = roster.voters.contains(&record.id);
-        match record.wants {
-            DesiredRole::Gone if is_voter => {
-                return vec![Step::WriteRecord(Record { wants: DesiredRole::Voter, ..record.clone() })];
-            }
-            DesiredRole::Gone => return roster.drain_step(record.id).chain([Step::RemoveLearner(record.id)]).collect(),
-            DesiredRole::Voter if !is_voter => {
-                let planned = match record.replaces.filter(|old| roster.members.contains_key(old)) {
-                    Some(old) => roster.replace(old, record.id),
-                    None => roster.promote(record.id, Lag::Check),
-                };
-                if let Ok(plan) = planned {
-                    return plan.steps;
-                }
-            }
-            DesiredRole::Voter | DesiredRole::Learner => {}
-        }
-    }
-
-    Vec::new()
-}
-
-/// Whether a learner is waiting to be promoted.
-pub(crate) fn has_pending_promotion(roster: &Roster) -> bool {
-    let pending = |record: &Record| record.wants == DesiredRole::Voter && !roster.voters.contains(&record.id);
-    roster.records.values().any(|(record, _)| roster.members.contains_key(&record.id) && pending(record))
-}
+use raftsman_state::store::MAX_VOTERS;
+use std::collections::BTreeSet;
 
 fn reject<T>(reason: impl Into<String>) -> Result<T, PlanError> {
     Err(PlanError::Rejected(reason.into()))
@@ -148,16 +22,8 @@ impl Roster {
         })
     }
 
-    pub(super) fn name(&self, id: u64) -> String {
-        self.members.get(&id).map_or_else(|| format!("master {id}"), |status| status.member.name.clone())
-    }
-
     fn names(&self, ids: impl IntoIterator<Item = u64>) -> String {
         ids.into_iter().map(|id| self.name(id)).collect::<Vec<_>>().join(", ")
-    }
-
-    fn is_responsive(&self, id: u64) -> bool {
-        id == self.leader || self.members.get(&id).is_some_and(|status| status.is_responsive)
     }
 
     /// Returns the member's record with `wants` set. For a founding member without one, builds it from the membership.
@@ -177,7 +43,7 @@ impl Roster {
     }
 
     /// Returns a drain step if the member is responsive and close enough to learn the outcome of its writes soon.
-    fn drain_step(&self, id: u64) -> impl Iterator<Item = Step> {
+    pub(super) fn drain_step(&self, id: u64) -> impl Iterator<Item = Step> {
         let caught_up = self.members.get(&id).and_then(|status| status.lag).is_some_and(|lag| lag <= MAX_PROMOTION_LAG);
         (caught_up && self.is_responsive(id)).then_some(Step::Drain(id)).into_iter()
     }
@@ -200,36 +66,6 @@ impl Roster {
         }
 
         Ok(())
-    }
-
-    /// A member's lag; the largest value if it is unknown.
-    fn lag(&self, id: u64) -> u64 {
-        self.members.get(&id).and_then(|status| status.lag).unwrap_or(u64::MAX)
-    }
-
-    /// Returns the responsive voter with the least lag. A tiebreaker is chosen only if no other voter has caught up.
-    pub(crate) fn best_successor(&self, except: u64) -> Option<u64> {
-        let others = self.voters.iter().copied().filter(|id| *id != except && self.is_responsive(*id));
-        others.min_by_key(|id| (self.lag(*id) > MAX_PROMOTION_LAG, self.tiebreakers.contains(id), self.lag(*id), *id))
-    }
-
-    /// The voters that are not tiebreakers, without the leader and `except`.
-    fn ordinary_voters(&self, except: Option<u64>) -> impl Iterator<Item = u64> {
-        let others = self.voters.difference(&self.tiebreakers).copied();
-        others.filter(move |id| *id != self.leader && Some(*id) != except)
-    }
-
-    /// Whether a tiebreaker that leads has any voter to wait for.
-    pub(crate) fn has_ordinary_voter(&self, except: Option<u64>) -> bool {
-        self.ordinary_voters(except).next().is_some()
-    }
-
-    /// The voters that could take over from a tiebreaker now, best first.
-    pub(crate) fn handover_candidates(&self, except: Option<u64>, max_lag: u64) -> Vec<u64> {
-        let is_ready = |id: &u64| self.is_responsive(*id) && self.lag(*id) <= max_lag;
-        let mut candidates: Vec<u64> = self.ordinary_voters(except).filter(is_ready).collect();
-        candidates.sort_by_key(|id| self.lag(*id));
-        candidates
     }
 
     /// Replaces `steps` with a leadership transfer if the outgoing member is the leader.
@@ -255,7 +91,7 @@ impl Roster {
         }
     }
 
-    fn add(&self, name: &str, address: &str, voter: bool, replaces: Option<u64>, key: &str) -> PlanResult {
+    pub(super) fn add(&self, name: &str, address: &str, voter: bool, replaces: Option<u64>, key: &str) -> PlanResult {
         if name.is_empty() || address.is_empty() {
             return reject("a master needs a name and an address");
         }
@@ -328,7 +164,7 @@ impl Roster {
         }
     }
 
-    fn promote(&self, id: u64, lag: Lag) -> PlanResult {
+    pub(super) fn promote(&self, id: u64, lag: Lag) -> PlanResult {
         let name = self.status(id)?.member.name.clone();
         if self.voters.contains(&id) {
             return Ok(Plan { member: id, steps: Vec::new(), advice: String::new() });
@@ -354,7 +190,7 @@ impl Roster {
         Ok(Plan { member: id, steps, advice: self.advice(voters.len()) })
     }
 
-    fn demote(&self, id: u64) -> PlanResult {
+    pub(super) fn demote(&self, id: u64) -> PlanResult {
         let action = format!("demoting {}", self.status(id)?.member.name);
         let mut steps: Vec<Step> = self.record_step(id, DesiredRole::Learner)?.into_iter().collect();
         if !self.voters.contains(&id) {
@@ -368,7 +204,7 @@ impl Roster {
         Ok(Plan { member: id, steps: self.transfer_if_leader(id, &action, steps)?, advice: self.advice(voters.len()) })
     }
 
-    fn remove(&self, id: u64) -> PlanResult {
+    pub(super) fn remove(&self, id: u64) -> PlanResult {
         let gone = self.records.get(&id).is_some_and(|(record, _)| record.wants == DesiredRole::Gone);
         if gone && !self.members.contains_key(&id) {
             return Ok(Plan { member: id, steps: Vec::new(), advice: String::new() });
@@ -391,7 +227,7 @@ impl Roster {
         Ok(Plan { member: id, steps: self.transfer_if_leader(id, &action, steps)?, advice: self.advice(voters.len()) })
     }
 
-    fn replace(&self, old: u64, new: u64) -> PlanResult {
+    pub(super) fn replace(&self, old: u64, new: u64) -> PlanResult {
         let gone = self.records.get(&old).is_some_and(|(record, _)| record.wants == DesiredRole::Gone);
         if gone && self.voters.contains(&new) && !self.voters.contains(&old) {
             // Already done, except perhaps for the last step.
@@ -437,7 +273,7 @@ impl Roster {
         })
     }
 
-    fn update(&self, id: u64, name: Option<&str>, address: Option<&str>, force: bool) -> PlanResult {
+    pub(super) fn update(&self, id: u64, name: Option<&str>, address: Option<&str>, force: bool) -> PlanResult {
         let current = &self.status(id)?.member;
         let to = Member {
             name: name.unwrap_or(&current.name).to_owned(),
@@ -476,7 +312,7 @@ impl Roster {
         })
     }
 
-    fn transfer(&self, to: Option<u64>) -> PlanResult {
+    pub(super) fn transfer(&self, to: Option<u64>) -> PlanResult {
         let successor = match to {
             Some(to) => {
                 let name = self.status(to)?.member.name.clone();
