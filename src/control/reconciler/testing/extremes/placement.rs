@@ -1,6 +1,7 @@
 //! Pods with extreme scheduling constraints, and their volumes and devices.
 
-use super::{Rng, template};
+use super::Rng;
+use super::workloads::template;
 use crate::testing::Cluster;
 use serde_json::{Value, json};
 
