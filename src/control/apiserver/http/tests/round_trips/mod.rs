@@ -14,7 +14,6 @@ use serde_json::{Value, json};
 
 const SEEDS: &str = include_str!("../../../../../../chaos-tests/differential/seeds.json");
 
-/// Custom resources have all but the last.
 const ENCODINGS: [&str; 4] = ["application/json", "application/yaml", cbor::CONTENT_TYPE, protobuf::CONTENT_TYPE];
 /// Custom resources have no Protobuf form.
 const CUSTOM_ENCODINGS: [&str; 3] = ["application/json", "application/yaml", cbor::CONTENT_TYPE];
