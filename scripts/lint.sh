@@ -6,7 +6,7 @@
 #   TypeScript    eslint and tsc; skipped without npm and Node.js 26 or later
 #   workflows     actionlint; skipped without it or micromamba
 #
-# It also checks that debug assertions are on in the crates that need them.
+# It also checks that debug assertions are on in the crates that need them, the form of match arms, and the manual's length.
 #
 # A language's tools are installed only if it has a file to lint. Installing a Debian package requires root.
 set -euo pipefail
@@ -15,6 +15,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 . scripts/test/common.sh
 
 dashboard=src/addons/dashboard/web
+max_manual_words=48000
 failed=()
 
 # Uses find, not git, because a source archive has no repository.
@@ -106,8 +107,28 @@ check_debug_assertions() {
   return $code
 }
 
+# `=> drop(call())` and `=> _ = call()` only save braces, and suggest that something is released or ignored.
+check_match_arms() {
+  local code=0
+  grep -rnE '=> (drop\(|_ = )' --include='*.rs' --exclude-dir=blocks --exclude-dir=target src chaos-tests >&2 || code=$?
+  [ $code -ne 0 ] || echo "write these match arms as blocks" >&2
+  [ $code -eq 1 ]
+}
+
+# docs/reference is for look-up, and does not count. `wc` has other rules for words in other locales.
+check_manual_length() {
+  local words
+  words=$(cat README.md docs/*.md | LC_ALL=C.UTF-8 wc -w) || return
+  if [ "$words" -gt $max_manual_words ]; then
+    echo "README.md and docs/*.md have $words words, and the limit is $max_manual_words: cut as many as you add" >&2
+    return 1
+  fi
+}
+
 files=$(list_files)
 run "debug assertions" check_debug_assertions "$files"
+run "match arms" check_match_arms
+run "manual length" check_manual_length
 shell=() python=() typescript=() workflows=()
 while IFS= read -r file; do
   case ${file##*/} in
