@@ -187,7 +187,6 @@ impl Sandbox {
 
         if errors.is_empty() {
             state.removal_error = None;
-            resources.volumes.mark_pod_removed();
             state.emitted_events.insert(sandbox_removed_key());
             return;
         }
@@ -208,6 +207,9 @@ impl Sandbox {
             return vec![error.to_string()];
         }
 
+        // Checked first: work that ends during the teardown may also recreate what that has removed.
+        let has_background_work = resources.volumes.has_background_work();
+
         let mut errors = Vec::new();
         match self.metrics.runtime_call(operation, stop_sandbox).await {
             Ok(()) | Err(RuntimeError::NotFound(_)) => {}
@@ -223,6 +225,10 @@ impl Sandbox {
         }
 
         errors.extend(resources.volumes.tear_down().await);
+        if has_background_work && errors.is_empty() {
+            resources.volumes.clean_up_after_background_work();
+        }
+
         errors
     }
 }

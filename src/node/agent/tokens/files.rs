@@ -7,6 +7,7 @@ use raftsman_util::panic_guard::try_catch_blocking;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
 /// Volume names cannot contain a dot, so this cannot collide with one.
 const SAVED_PREFIX: &str = ".token-";
@@ -34,9 +35,12 @@ impl TokenFiles {
     }
 
     /// Saves the token for the next boot. A failure is only logged: the pod then waits for a master after that boot.
-    pub(super) async fn save(&self, token: Token, cipher: Arc<SecretCipher>) {
+    pub(super) async fn save(&self, token: Token, cipher: Arc<SecretCipher>, in_progress: TaskTrackerToken) {
         let path = self.saved.clone();
         let write = move || {
+            // This closure runs on when its task is aborted.
+            let _in_progress = in_progress;
+
             if read_saved(&path, &cipher).as_ref() == Some(&token) {
                 return Ok(());
             }

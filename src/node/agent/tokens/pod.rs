@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio_util::task::TaskTracker;
 
 /// Keeps pods that started together from refreshing together.
 const MAX_JITTER: Duration = Duration::from_secs(10);
@@ -23,6 +24,8 @@ const MAX_JITTER: Duration = Duration::from_secs(10);
 pub struct PodTokens {
     client: Arc<TokenClient>,
     cipher: Arc<SecretCipher>,
+    /// Tracks the writes to the pod's directory.
+    writes: TaskTracker,
     issued: Mutex<IssuedCredentials>,
     /// Tokens needed in addition to those in projected volumes.
     extra_requests: Mutex<BTreeSet<TokenRequest>>,
@@ -53,10 +56,11 @@ fn token_files(pod: &Pod, dir: &Path) -> BTreeMap<TokenRequest, TokenFiles> {
 }
 
 impl PodTokens {
-    pub fn new(client: Arc<TokenClient>, cipher: Arc<SecretCipher>) -> Self {
+    pub fn new(client: Arc<TokenClient>, cipher: Arc<SecretCipher>, writes: TaskTracker) -> Self {
         Self {
             client,
             cipher,
+            writes,
             issued: Mutex::default(),
             extra_requests: Mutex::default(),
             pending_keys: Default::default(),
@@ -96,7 +100,7 @@ impl PodTokens {
                 && let Ok(token) = &token
                 && cached.as_ref() != Some(token)
             {
-                files.save(token.clone(), Arc::clone(&self.cipher)).await;
+                files.save(token.clone(), Arc::clone(&self.cipher), self.writes.token()).await;
             }
             self.issued.lock().tokens.insert(request, token);
         }

@@ -12,6 +12,7 @@ use serde_json::json;
 use std::os::unix::fs::PermissionsExt as _;
 use std::sync::Arc;
 use tokio::sync::mpsc;
+use tokio_util::task::TaskTracker;
 
 #[tokio::test]
 async fn keeps_certificate_until_next_is_issued_for_new_key() {
@@ -23,7 +24,7 @@ async fn keeps_certificate_until_next_is_issued_for_new_key() {
     let masters = Arc::new(RwLock::new(vec![master.address.to_string()]));
     let client =
         TokenClient::new(Identity::load(dir.path()).unwrap(), "id".into(), "n1".into(), masters, Arc::default());
-    let tokens = PodTokens::new(Arc::new(client), Arc::default());
+    let tokens = PodTokens::new(Arc::new(client), Arc::default(), TaskTracker::new());
     let source = json!({"signerName": "example.org/pods", "keyType": "ED25519", "credentialBundlePath": "bundle"});
     let volume = json!({"name": "v", "projected": {"sources": [{"podCertificate": source}]}});
     let pod: Pod = serde_json::from_value(json!({"spec": {"containers": [], "volumes": [volume]}})).unwrap();
@@ -74,7 +75,7 @@ async fn token_survives_a_boot_without_masters() {
         let identity = Identity::load(dir.path()).unwrap();
         let masters = Arc::new(RwLock::new(masters));
         let client = TokenClient::new(identity, "id".into(), "n1".into(), masters, Arc::default());
-        let tokens = PodTokens::new(Arc::new(client), Arc::clone(&cipher));
+        let tokens = PodTokens::new(Arc::new(client), Arc::clone(&cipher), TaskTracker::new());
 
         let mut issued = tokens.refresh(&pod, &pod_dir, Timestamp::from_second(3000).unwrap()).await;
         issued.tokens.pop_first().unwrap().1

@@ -76,6 +76,9 @@ async fn ensure_supervisor(inner: &Arc<Inner>, uid: &str) -> Result<(), RuntimeE
         let uid = uid.to_owned();
 
         blocking(move || {
+            // As in a restart: the pod's removal must wait for these pins, also when it has aborted the monitor.
+            let _lock = lock;
+
             let paths = worker.config.pod(&uid);
             let record = status::read_record(&paths, &uid)?;
             let Some(processes) = status::processes(&paths)? else {

@@ -4,6 +4,7 @@
 
 mod csi;
 mod fencing;
+mod late_cleanup;
 mod mounts;
 mod setup;
 mod storage_limits;
@@ -25,6 +26,7 @@ use csi::CsiMaintainer;
 use fencing::VolumeFence;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Container, Pod};
+use late_cleanup::LateCleanup;
 use mounts::MountResolver;
 use parking_lot::RwLock;
 use raftsman_node_monitoring::metrics::OperationMetrics;
@@ -36,9 +38,9 @@ use setup::Setup;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use storage_limits::StorageMonitor;
 use tokens::TokenRefresher;
+use tokio_util::task::TaskTracker;
 
 /// Host paths of the volumes, by name.
 pub type VolumePaths = BTreeMap<String, PathBuf>;
@@ -54,8 +56,8 @@ pub struct Volumes {
     downward: DownwardSource,
 
     paths: VolumePaths,
-    /// Set once nothing of the pod remains on this node, and nothing may be created for it.
-    pod_removed: Arc<AtomicBool>,
+    /// The work that creates files or mounts for the pod, and that a teardown can neither cancel nor wait for.
+    background_work: TaskTracker,
     /// An object that the pod references has changed since its files were last written.
     content_stale: bool,
     /// The pod fields that were last written to its downward API files.
@@ -70,7 +72,9 @@ pub struct Volumes {
 
 impl Volumes {
     pub fn new(context: &WorkerContext, handle: &Arc<PodHandle>) -> Self {
-        let tokens = Arc::new(PodTokens::new(Arc::clone(&context.tokens), Arc::clone(&context.cipher)));
+        let background_work = TaskTracker::new();
+        let tokens = PodTokens::new(Arc::clone(&context.tokens), Arc::clone(&context.cipher), background_work.clone());
+        let tokens = Arc::new(tokens);
 
         Self {
             handle: Arc::clone(handle),
@@ -81,10 +85,10 @@ impl Volumes {
             metrics: Arc::clone(&context.metrics),
             downward: DownwardSource::new(context),
             paths: VolumePaths::new(),
-            pod_removed: Arc::default(),
+            background_work: background_work.clone(),
             content_stale: false,
             downward_snapshot: DownwardSnapshot::default(),
-            mounts: MountResolver::new(context, handle),
+            mounts: MountResolver::new(context, handle, background_work),
             fence: VolumeFence::new(context, handle),
             storage: StorageMonitor::new(context, handle),
             token_refresher: TokenRefresher::new(context, handle, Arc::clone(&tokens)),
@@ -166,9 +170,8 @@ impl Volumes {
             host: Arc::clone(&self.host),
             images,
             tokens: Arc::clone(&self.tokens),
-            pod_removed: Arc::clone(&self.pod_removed),
         };
-        spawn_in_span(Arc::new(setup).run());
+        spawn_in_span(Arc::new(setup).run(self.background_work.token()));
     }
 
     pub fn on_setup_result(&mut self, state: &mut PodWorkerState, result: Result<VolumePaths, VolumeError>) {
@@ -339,8 +342,19 @@ impl Volumes {
         errors
     }
 
-    /// Has a setup that is still running clean up after itself.
-    pub fn mark_pod_removed(&self) {
-        self.pod_removed.store(true, Ordering::SeqCst);
+    /// Whether a teardown that starts now may miss something. See [`LateCleanup`].
+    pub fn has_background_work(&self) -> bool {
+        !self.background_work.is_empty()
+    }
+
+    /// Repeats the teardown that has just succeeded, once the background work has ended.
+    pub fn clean_up_after_background_work(&self) {
+        let cleanup = LateCleanup {
+            uid: self.handle.uid.clone(),
+            pods: Arc::clone(&self.pods),
+            host: Arc::clone(&self.host),
+            background_work: self.background_work.clone(),
+        };
+        spawn_in_span(cleanup.run());
     }
 }

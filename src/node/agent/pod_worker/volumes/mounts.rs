@@ -14,6 +14,7 @@ use raftsman_util::panic_guard::{Panicked, try_catch_blocking};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinHandle;
+use tokio_util::task::TaskTracker;
 
 /// A `subPath` lookup in progress.
 type SubPathTask = JoinHandle<Result<Result<BoundVolumes, VolumeError>, Panicked>>;
@@ -27,17 +28,19 @@ pub struct MountResolver {
     pods: Arc<dyn Pods>,
     volumes: Arc<VolumeHost>,
     cache: Arc<RwLock<ObjectCache>>,
+    background_work: TaskTracker,
 
     lookup: Option<SubPathTask>,
 }
 
 impl MountResolver {
-    pub fn new(context: &WorkerContext, handle: &Arc<PodHandle>) -> Self {
+    pub fn new(context: &WorkerContext, handle: &Arc<PodHandle>, background_work: TaskTracker) -> Self {
         Self {
             handle: Arc::clone(handle),
             pods: Arc::clone(&context.pods),
             volumes: Arc::clone(&context.volumes),
             cache: Arc::clone(&context.cache),
+            background_work,
             lookup: None,
         }
     }
@@ -81,7 +84,8 @@ impl MountResolver {
 
             Ok(BoundVolumes { mounts, devices: volumes::devices(&pod, &container, &paths)? })
         };
-        let lookup = self.lookup.insert(spawn_in_span(try_catch_blocking(work)));
+        let lookup = spawn_in_span(self.background_work.track_future(try_catch_blocking(work)));
+        let lookup = self.lookup.insert(lookup);
         let joined = tokio::time::timeout(SUB_PATH_TIMEOUT, lookup).await.ok()?;
         self.lookup = None;
 

@@ -16,7 +16,7 @@ use raftsman_runtime::interface::{Images, Pods};
 use raftsman_util::panic_guard::{Panicked, try_catch_async, try_catch_blocking};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
 /// One attempt to set up all volumes of a pod. It may outlive the worker.
 pub struct Setup {
@@ -31,19 +31,16 @@ pub struct Setup {
     pub host: Arc<VolumeHost>,
     pub images: Arc<dyn Images>,
     pub tokens: Arc<PodTokens>,
-    pub pod_removed: Arc<AtomicBool>,
 }
 
 impl Setup {
     /// Sends the result to the worker.
-    pub async fn run(self: Arc<Self>) {
+    pub async fn run(self: Arc<Self>, in_progress: TaskTrackerToken) {
         let result = Arc::clone(&self).set_up().await;
-        let worker_gone = self.handle.waker.send(WorkerEvent::Volumes(result)).await.is_err();
+        drop(in_progress);
 
-        // An agent that is only shutting down leaves its pods alone.
-        if worker_gone && self.pod_removed.load(Ordering::SeqCst) {
-            self.clean_up().await;
-        }
+        // Fails only if the worker has ended.
+        let _ = self.handle.waker.send(WorkerEvent::Volumes(result)).await;
     }
 
     async fn set_up(self: Arc<Self>) -> Result<VolumePaths, VolumeError> {
@@ -65,18 +62,6 @@ impl Setup {
             Ok(paths)
         };
         try_catch_blocking(set_up).await.map_err(panic_error)?
-    }
-
-    /// Removes what this setup created for a pod that was removed without waiting for it.
-    async fn clean_up(&self) {
-        let uid = self.handle.uid.as_str();
-        if let Err(error) = self.pods.remove_pod(uid).await {
-            tracing::warn!(%error, "failed to clean up a volume that became ready after its pod was removed");
-        }
-
-        self.host.kubelet_paths.unexpose_in_background(uid.to_owned());
-        self.host.wake_replicated();
-        self.host.drivers.clean_up_orphans(|other| other != uid);
     }
 }
 
