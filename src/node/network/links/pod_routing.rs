@@ -2,7 +2,7 @@
 
 use crate::interface::{NetworkError, PeerNode};
 use crate::links::backends::{
-    BackendContext, Claims, DEVICE_PREFIX, Device, DeviceKind, PeerRoute, Plan, by_name, plan,
+    BackendContext, Claims, Conflict, DEVICE_PREFIX, Device, DeviceKind, PeerRoute, Plan, by_name, plan,
 };
 use crate::links::conn::{Link, Route, RouteConn};
 use crate::links::devices::Devices;
@@ -32,6 +32,8 @@ pub struct PodRouting {
     mtu: u32,
     /// The underlay's `rp_filter` value from before a backend migration began.
     saved_rp_filter: Option<String>,
+    /// The conflicts between peers, as last logged.
+    conflicts: BTreeSet<Conflict>,
     /// `None` while a change of one peer needs a pass over all.
     settled: Option<Settled>,
 }
@@ -217,6 +219,11 @@ impl PodRouting {
             self.settled = Claims::of(&plan).map(|claims| Settled { claims, link });
         }
 
+        for Conflict { winner, loser } in plan.conflicts.difference(&self.conflicts) {
+            tracing::warn!(winner, loser, "two nodes have the same address, pod CIDR or key; delete the obsolete Node");
+        }
+
+        self.conflicts = plan.conflicts;
         self.mtu = plan.mtu;
         self.sends = plan.sends;
         self.active = Some(plan.accepts);

@@ -32,6 +32,7 @@ fn random_peer(rng: &mut StdRng, number: u8, backend: BackendName) -> PeerNode {
     let [address, subnet, key] =
         [(); 3].map(|()| if rng.random_bool(0.75) { 100 + number } else { rng.random_range(100..110) });
     let accepts: BTreeSet<BackendName> = rng.random_bool(0.9).then_some(backend).into_iter().collect();
+    let sends = if rng.random_bool(0.8) { accepts.clone() } else { BTreeSet::new() };
     let families = if rng.random_bool(0.8) { 2 } else { 1 };
 
     let ips = [format!("10.89.0.{address}"), format!("fd00:89::{address}")];
@@ -40,17 +41,9 @@ fn random_peer(rng: &mut StdRng, number: u8, backend: BackendName) -> PeerNode {
         name: format!("p{number}"),
         ips: ips[..families].iter().map(|ip| ip.parse().unwrap()).collect(),
         pod_cidrs: pod_cidrs[..families].iter().map(|cidr| cidr.parse().unwrap()).collect(),
-        reach: Reachability { sends: accepts.clone(), accepts, key: Some(PublicKey([key; 32])), problem: None },
+        reach: Reachability { sends, accepts, key: Some(PublicKey([key; 32])), problem: None },
         across_nat: rng.random_bool(0.1),
     }
-}
-
-/// Which of two peers gets a route that both claim is not defined.
-fn has_conflict(peers: &BTreeMap<String, PeerNode>) -> bool {
-    let ips: BTreeSet<_> = peers.values().map(|peer| peer.ips[0]).collect();
-    let pod_cidrs: BTreeSet<_> = peers.values().map(|peer| peer.pod_cidrs[0]).collect();
-
-    ips.len() < peers.len() || pod_cidrs.len() < peers.len()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -61,7 +54,7 @@ async fn changes_leave_what_a_full_update_leaves() {
         host.network.set_backend(&Backend { name: backend, ..Backend::default() }).await.unwrap();
 
         let mut rng = StdRng::seed_from_u64(seed);
-        let mut peers = BTreeMap::new();
+        let mut peers: BTreeMap<String, PeerNode> = BTreeMap::new();
 
         for step in 0..120 {
             let mut changes = BTreeMap::new();
@@ -75,7 +68,7 @@ async fn changes_leave_what_a_full_update_leaves() {
             peers.extend(changes.values().flatten().map(|peer| (peer.name.clone(), peer.clone())));
             host.network.set_peers(PeerUpdate::Changed(changes)).await.unwrap();
 
-            if rng.random_bool(0.5) && !has_conflict(&peers) {
+            if rng.random_bool(0.5) {
                 let followed = (kernel_state(host), host.network.reach().await);
                 host.network.set_peers(PeerUpdate::All(peers.values().cloned().collect())).await.unwrap();
 

@@ -48,6 +48,11 @@ impl Claims {
     }
 
     fn with(mut self, plan: &Plan) -> Option<Self> {
+        // The plan has left out what the loser claims, and gives it back only in a pass over all peers.
+        if !plan.conflicts.is_empty() {
+            return None;
+        }
+
         for (_, path) in plan.paths.values() {
             self.paths += 1;
             self.pod_routes += pod_routes(path);

@@ -5,6 +5,7 @@
 
 mod claims;
 mod cloud;
+mod conflicts;
 mod device;
 mod encrypted;
 mod host_gw;
@@ -13,6 +14,7 @@ mod plan;
 mod vxlan;
 
 pub use claims::Claims;
+pub use conflicts::Conflict;
 pub use device::{DEVICE_PREFIX, Device, DeviceKind, device_name};
 pub use path::{EncryptedPeer, Neighbour, PeerPath, PeerRoute};
 pub use plan::{Plan, plan};

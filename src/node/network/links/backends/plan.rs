@@ -1,7 +1,8 @@
 //! Chooses a backend for each peer. During a migration, a node uses the new backend for peers that already accept it,
 //! and keeps the old one until no node sends with it.
 
-use super::{BackendContext, Device, EncryptedPeer, Neighbour, PeerPath, by_name};
+use super::conflicts::Owners;
+use super::{BackendContext, Conflict, Device, EncryptedPeer, Neighbour, PeerPath, by_name};
 use crate::interface::{PathError, PeerNode, UnreachableNode};
 use raftsman_api::backend::Reachability;
 use raftsman_config::BackendName;
@@ -26,6 +27,7 @@ pub struct Plan {
     /// Backends with which this node sends.
     pub sends: BTreeSet<BackendName>,
     pub unreachable: Vec<UnreachableNode>,
+    pub conflicts: BTreeSet<Conflict>,
 }
 
 impl Plan {
@@ -60,14 +62,18 @@ pub fn plan<'a>(
             .iter()
             .any(|config| peer.ips.contains(&config.node_ip) || peer.pod_cidr(config.family) == Some(config.pod_cidr))
     };
-    let others: Vec<&PeerNode> = peers.into_iter().filter(|peer| !is_own(peer)).collect();
+    let mut others: Vec<&PeerNode> = peers.into_iter().filter(|peer| !is_own(peer)).collect();
 
-    for peer in &others {
+    // The first one wins a conflict. A node that is not Ready, such as one that was replaced, sends with no backend.
+    others.sort_by_key(|&peer| (peer.reach.sends.is_empty(), &peer.name));
+    let mut owners = Owners::default();
+
+    for &peer in &others {
         match choose_path(context, &usable, peer) {
             Ok((name, path)) => {
                 plan.sends.insert(name);
                 plan.across_nat.extend(peer.across_nat.then(|| peer.name.clone()));
-                plan.paths.insert(peer.name.clone(), (name, path));
+                plan.paths.insert(peer.name.clone(), (name, owners.restrict(&peer.name, path)));
             }
             // The peer has just joined and has not published its backends yet.
             Err(_) if peer.reach.accepts.is_empty() => {}
@@ -81,11 +87,13 @@ pub fn plan<'a>(
 
     for backend in plan.devices.iter().filter_map(|device| by_name(device.backend)) {
         let accepting = others.iter().filter(|peer| peer.reach.accepts.contains(&backend.name()));
-        let encrypted_peers =
-            accepting.filter_map(|peer| backend.path_to(context, peer).ok()?.encrypted_peer).collect();
+        let encrypted_peers = accepting
+            .filter_map(|&peer| owners.restrict(&peer.name, backend.path_to(context, peer).ok()?).encrypted_peer)
+            .collect();
         plan.encrypted_peers.insert(backend.name(), encrypted_peers);
     }
 
+    plan.conflicts = owners.conflicts;
     plan.mtu = plan.devices.iter().map(|device| device.mtu).min().unwrap_or(context.mtu).min(context.mtu);
     plan
 }
@@ -118,7 +126,8 @@ pub(super) mod tests {
     use super::*;
     use crate::interface::{ExternalDnsConfig, FamilyNetwork, NodeNetwork};
     use crate::rules::FamilyConfig;
-    use BackendName::{Cloud, HostGw, Vxlan};
+    use BackendName::{Cloud, HostGw, Tunnel, Vxlan};
+    use raftsman_api::backend::PublicKey;
     use raftsman_config::OverlayConfig;
 
     /// The dual-stack configuration of node `n`.
@@ -219,6 +228,37 @@ pub(super) mod tests {
         assert_eq!((used.devices.len(), used.mtu), (1, 1450));
         assert_eq!((unused.devices.len(), unused.mtu), (0, 1500));
         assert!(unused.paths["n2"].1.routes.is_empty(), "the default router has the routes");
+    }
+
+    #[test]
+    fn a_shared_pod_cidr_goes_to_the_ready_node_and_then_to_the_first_name() {
+        let own = family_configs(1);
+        let second = PeerNode { pod_cidrs: peer(2).pod_cidrs, ..peer_with(3, &[HostGw], &[HostGw]) };
+
+        for (sends, winner, loser) in [(&[HostGw][..], "n2", "n3"), (&[][..], "n3", "n2")] {
+            let first = peer_with(2, &[HostGw], sends);
+
+            for peers in [[&first, &second], [&second, &first]] {
+                let plan = plan(&context(&own), HostGw, &[HostGw].into(), peers);
+                assert_eq!((plan.paths[winner].1.routes.len(), plan.paths[loser].1.routes.len()), (2, 0));
+                assert_eq!(plan.conflicts, [Conflict { winner: winner.to_owned(), loser: loser.to_owned() }].into());
+            }
+        }
+    }
+
+    #[test]
+    fn a_node_that_loses_its_address_keeps_its_pods() {
+        let own = family_configs(1);
+        let mut peers = [2, 3].map(|n| PeerNode { ips: peer(2).ips, ..peer_with(n, &[Tunnel], &[Tunnel]) });
+        peers[0].reach.key = Some(PublicKey([2; 32]));
+        peers[1].reach.key = Some(PublicKey([3; 32]));
+
+        let plan = plan(&context(&own), Tunnel, &[Tunnel].into(), &peers);
+
+        let routed: Vec<_> = plan.paths["n3"].1.routes.iter().map(|hop| hop.destination).collect();
+        assert_eq!(routed, peer(3).pod_cidrs);
+        assert_eq!(plan.encrypted_peers_of(Tunnel)[1].allowed_ips, routed);
+        assert_eq!(plan.paths["n2"].1.routes.len(), 4);
     }
 
     #[test]
