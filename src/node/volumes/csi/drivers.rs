@@ -144,7 +144,7 @@ impl CsiDrivers {
     ///
     /// A record cannot be read.
     pub fn in_use(&self) -> Result<Vec<String>, VolumeError> {
-        let all = self.records.all()?.into_iter().filter(|(_, record)| record.volume_lifecycle_mode == "Persistent");
+        let all = self.records.all()?.into_iter().filter(|(_, record)| record.is_persistent());
         let names: BTreeSet<String> =
             all.map(|(_, record)| CsiVolume::unique_name(&record.driver_name, &record.volume_handle)).collect();
         Ok(names.into_iter().collect())

@@ -1,6 +1,7 @@
 //! Failures of CSI drivers, and of the fencing of their volumes.
 
 use std::error::Error;
+use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 use tonic::Status;
@@ -31,6 +32,11 @@ pub enum CsiError {
     #[error(transparent)]
     Handler(Box<dyn Error + Send + Sync>),
 
+    #[error(
+        "cannot read the volume record {path}: {source}; make it readable, or else delete its pod, reboot the node and \
+         delete the file"
+    )]
+    UnreadableRecord { path: PathBuf, source: io::Error },
     #[error("the volume is not mounted")]
     NotMounted,
     #[error("a refresh mounts no volume")]

@@ -22,7 +22,7 @@ use super::drivers::CsiDrivers;
 use super::fencing_state::{Epoch, FencingState, MountPlan, NodeLease, POD_NOT_FENCED, plan_mount};
 use super::file_system;
 use super::file_system::FileSystem;
-use super::record::Record;
+use super::record::{Record, UnreadableRecord};
 use super::volume::CsiVolume;
 use crate::{CsiError, FencingError, VolumeError};
 use k8s_openapi::api::core::v1::Node;
@@ -99,6 +99,8 @@ async fn access<T: Send + 'static>(
 impl CsiDrivers {
     /// The report for the Node; `None` if no volume's driver has volume fencing. Blocks.
     ///
+    /// It is never partial: the masters would take a volume that it omits for one that cannot have been shut down.
+    ///
     /// # Errors
     ///
     /// A record cannot be read.
@@ -159,9 +161,25 @@ impl CsiDrivers {
         Ok(Epoch { boot_id: lease.boot_id, number })
     }
 
+    /// All records that can be read. Fails if another may be of the same volume as `record`, or of its file system.
+    fn records_around(&self, record: &Record) -> Result<Vec<(String, Record)>, VolumeError> {
+        let may_be_related = |other: &UnreadableRecord| {
+            let may_share_file_system = |path: &PathBuf| {
+                let is_same = file_system::is_same(&self.kubelet.remap(path), &other.mount_point);
+                is_same.unwrap_or_else(|error| error.kind() != io::ErrorKind::NotFound)
+            };
+
+            // The name of an inline volume is unique only within its pod.
+            (record.is_persistent() && other.volume == record.volume)
+                || record.staging_path.iter().chain([&record.target_path]).any(may_share_file_system)
+        };
+
+        self.records.readable(&may_be_related)
+    }
+
     /// The records of the same volume as `record`, each with its pod's UID.
     fn users(&self, record: &Record) -> Result<Vec<(String, Record)>, VolumeError> {
-        let mut all = self.records.all()?;
+        let mut all = self.records_around(record)?;
         all.retain(|(_, other)| other.driver_name == record.driver_name && other.volume_handle == record.volume_handle);
         Ok(all)
     }
@@ -354,7 +372,7 @@ impl CsiDrivers {
     /// Ends the fencing of other volumes whose file system a newly published volume shares. The caller holds no lock.
     pub(super) async fn exclude_aliases(&self, published: &Record, pods: &dyn Pods) -> Result<(), VolumeError> {
         let target = self.kubelet.remap(&published.target_path);
-        for other in self.fenced_records(self.records.all()?.into_iter().map(|(_, record)| record), pods) {
+        for other in self.fenced_records(self.records_around(published)?.into_iter().map(|(_, record)| record), pods) {
             if (&other.driver_name, &other.volume_handle) == (&published.driver_name, &published.volume_handle) {
                 continue;
             }

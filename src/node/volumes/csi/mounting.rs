@@ -157,6 +157,7 @@ impl CsiDrivers {
         if let Some(staged) = &record.staging_path {
             let shares_staging =
                 |(owner, other): &(String, Record)| owner != uid && other.staging_path.as_ref() == Some(staged);
+            // Any record that cannot be read may be of another PersistentVolume with the same handle.
             if !self.records.all()?.iter().any(shares_staging) {
                 driver.unstage(&record.volume_handle, staged).await?;
                 remove_mount_point(&self.kubelet.remap(staged))?;

@@ -2,8 +2,8 @@
 //! pod, as in the kubelet.
 
 use super::fencing_state::FencingState;
-use crate::VolumeError;
 use crate::presence::unless_absent;
+use crate::{CsiError, VolumeError};
 use raftsman_node_host::{DEFAULT_KUBELET_DIR, KubeletDir};
 use raftsman_util::atomic_file::{self, DEFAULT_MODE, Durability};
 use serde::{Deserialize, Serialize};
@@ -33,6 +33,20 @@ pub(super) struct Record {
     pub staging_path: Option<PathBuf>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fencing: Option<FencingState>,
+}
+
+impl Record {
+    pub fn is_persistent(&self) -> bool {
+        self.volume_lifecycle_mode == "Persistent"
+    }
+}
+
+/// What its path tells about a record that cannot be read.
+pub(super) struct UnreadableRecord {
+    /// As in [`Record::volume`].
+    pub volume: String,
+    /// Where the volume is published, if it has a file system. A host path.
+    pub mount_point: PathBuf,
 }
 
 /// All records of a node.
@@ -87,12 +101,25 @@ impl Records {
 
     /// Returns a pod's records. A file in another format, such as the kubelet's own, is logged and skipped.
     pub fn for_pod(&self, uid: &str) -> Result<Vec<Record>, VolumeError> {
+        self.read_pod(uid, &|_| true)
+    }
+
+    fn read_pod(&self, uid: &str, matters: &dyn Fn(&UnreadableRecord) -> bool) -> Result<Vec<Record>, VolumeError> {
         let dir = self.pods_dir().join(uid).join("volumes").join(PLUGIN_DIR);
 
         let mut all: Vec<Record> = Vec::new();
         for name in entry_names(&dir)? {
-            let path = dir.join(name).join(RECORD_FILE);
-            let json = unless_absent(fs::read(&path)).map_err(|error| VolumeError::io(&path, error))?;
+            let path = dir.join(&name).join(RECORD_FILE);
+            let json = match unless_absent(fs::read(&path)) {
+                Ok(json) => json,
+                Err(source) => {
+                    let unreadable = UnreadableRecord { volume: name, mount_point: path.with_file_name("mount") };
+                    if matters(&unreadable) {
+                        return Err(CsiError::UnreadableRecord { path, source }.into());
+                    }
+                    continue;
+                }
+            };
 
             match json.map(|json| serde_json::from_slice(&json)) {
                 Some(Ok(record)) => all.push(record),
@@ -117,9 +144,14 @@ impl Records {
 
     /// Returns all records, each with its pod's UID.
     pub fn all(&self) -> Result<Vec<(String, Record)>, VolumeError> {
+        self.readable(&|_| true)
+    }
+
+    /// Like [`Self::all`], but a record that cannot be read is an error only if it `matters`.
+    pub fn readable(&self, matters: &dyn Fn(&UnreadableRecord) -> bool) -> Result<Vec<(String, Record)>, VolumeError> {
         let mut all = Vec::new();
         for uid in self.uids()? {
-            all.extend(self.for_pod(&uid)?.into_iter().map(|record| (uid.clone(), record)));
+            all.extend(self.read_pod(&uid, matters)?.into_iter().map(|record| (uid.clone(), record)));
         }
 
         Ok(all)

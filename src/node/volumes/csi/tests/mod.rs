@@ -195,6 +195,47 @@ async fn an_unreadable_record_keeps_its_volume_staged_and_in_use() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_unreadable_record_blocks_only_the_mounts_that_it_may_concern() {
+    let fixture = Fixture::new();
+    let (driver, _serving) = FakeDriver::start(&fixture.host.kubelet);
+    let watcher = fixture.watch_registrations();
+    fixture.wait_until(|drivers| drivers.get(NAME).is_some()).await;
+    fixture.volume("Filesystem");
+
+    let pods = fixture.host.kubelet.root().join("pods");
+    let make_unreadable = |uid: &str, volume: &str| {
+        let record = pods.join(uid).join("volumes/kubernetes.io~csi").join(volume).join("vol_data.json");
+        std::fs::create_dir_all(&record).unwrap();
+        record.display().to_string()
+    };
+    let tokens = IssuedCredentials::default();
+
+    let other_volume = make_unreadable("x", "other");
+    let target = fixture.set_up(&pod("a", &claimed()), &tokens).await.unwrap();
+
+    // Two volumes turn out to be one file system.
+    let alias = Path::new(&other_volume).with_file_name("mount");
+    std::fs::create_dir(&alias).unwrap();
+    for mount_point in [&target, &alias] {
+        let none = None::<&str>;
+        nix::mount::mount(Some(mount_point), mount_point, none, nix::mount::MsFlags::MS_BIND, none).unwrap();
+    }
+    driver.calls();
+    let result = fixture.set_up(&pod("a", &claimed()), &tokens).await;
+    for mount_point in [&target, &alias] {
+        raftsman_sys::detach(mount_point).unwrap();
+    }
+    assert!(result.unwrap_err().contains(&other_volume));
+
+    let same_volume = make_unreadable("y", "pv");
+    let error = fixture.set_up(&pod("b", &claimed()), &tokens).await.unwrap_err();
+    assert!(error.contains(&same_volume) && error.contains("make it readable"), "{error}");
+    assert_eq!(driver.calls(), [""; 0]);
+
+    watcher.abort();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn volume_is_unstaged_after_its_last_pod() {
     let fixture = Fixture::new();
     let (driver, _serving) = FakeDriver::start(&fixture.host.kubelet);
