@@ -9,8 +9,8 @@ use raftsman_util::atomic_file::{self, Durability, PRIVATE_MODE};
 use std::collections::{BTreeMap, HashSet};
 use std::ffi::{OsStr, OsString};
 use std::fs;
-use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
+use std::io::{self, ErrorKind};
+use std::path::Path;
 
 impl ImageStore {
     /// Protects the image from collection while the container's `directory` exists, and returns it. `None` if the image
@@ -22,8 +22,10 @@ impl ImageStore {
     ) -> Result<Option<ResolvedImage>, RuntimeError> {
         // Excludes garbage collection.
         let _lock = self.layout().lock_shared()?;
+        let Ok(image_hex) = digest_hex(image_id) else { return Ok(None) };
+
         let content = format!("{image_id}\n{}", directory.display());
-        let lease = lease_path(self.layout(), directory);
+        let lease = self.layout().directory("leases").join(format!("{}-{image_hex}", lease_prefix(directory)));
         atomic_file::write(&lease, content.as_bytes(), PRIVATE_MODE, Durability::Volatile)
             .map_err(io_error("image lease"))?;
         self.by_id(image_id)
@@ -31,7 +33,14 @@ impl ImageStore {
 
     /// Releases the lease of a removed container.
     pub(crate) fn release_lease(&self, directory: &Path) {
-        end_lease(self.layout(), &lease_path(self.layout(), directory));
+        let prefix = lease_prefix(directory);
+
+        // A lease that is missed here is removed as stale.
+        for entry in fs::read_dir(self.layout().directory("leases")).into_iter().flatten().flatten() {
+            if entry.file_name().as_encoded_bytes().starts_with(prefix.as_bytes()) {
+                end_lease(self.layout(), &entry.path());
+            }
+        }
     }
 }
 
@@ -43,9 +52,31 @@ fn end_lease(layout: &Layout, lease: &Path) {
     let _ = fs::remove_file(lease);
 }
 
-fn lease_path(layout: &Layout, directory: &Path) -> PathBuf {
-    let name = crate::hex::sha256(directory.as_os_str().as_encoded_bytes());
-    layout.directory("leases").join(name)
+/// A lease is named `PREFIX-IMAGE`, so that its image is known even if it cannot be read. Up to 0.2.0 it was `PREFIX`.
+fn lease_prefix(directory: &Path) -> String {
+    crate::hex::sha256(directory.as_os_str().as_encoded_bytes())
+}
+
+/// The image of a lease that cannot be read. Fails if its name does not tell, because any image may then be in use.
+fn image_of_unreadable_lease(lease: &Path, error: io::Error) -> Result<String, RuntimeError> {
+    let name = lease.file_name().and_then(OsStr::to_str);
+    let image = name.and_then(|name| name.split_once('-')).map(|(_, hex)| format!("sha256:{hex}"));
+
+    let Some(image) = image.filter(|image| digest_hex(image).is_ok()) else {
+        let remedy = "make it readable, or drain the node and delete it";
+        return Err(io_error(format!(
+            "no image can be removed while lease {} is unreadable; {remedy}",
+            lease.display()
+        ))(error));
+    };
+
+    tracing::warn!(
+        lease = %lease.display(),
+        image,
+        %error,
+        "keeping the image of an unreadable lease; delete the file once no container uses the image"
+    );
+    Ok(image)
 }
 
 /// Lists images with their names and total blob size.
@@ -146,11 +177,14 @@ pub(super) fn sweep(layout: &Layout) -> Result<(), RuntimeError> {
 pub(super) fn leased_images(layout: &Layout) -> Result<Vec<String>, RuntimeError> {
     let mut images = Vec::new();
     for entry in fs::read_dir(layout.directory("leases")).map_err(io_error("image leases"))? {
-        // Fail on read errors: an unreadable lease must not make a running container's layers look unused.
         let lease = entry.map_err(io_error("image leases"))?.path();
         let content = match fs::read(&lease) {
             Err(error) if error.kind() == ErrorKind::NotFound => continue,
-            content => content.map_err(io_error(lease.display()))?,
+            Err(error) => {
+                images.push(image_of_unreadable_lease(&lease, error)?);
+                continue;
+            }
+            Ok(content) => content,
         };
 
         match String::from_utf8_lossy(&content).split_once('\n') {
@@ -171,4 +205,48 @@ fn remove_unless(directory: &Path, keep: impl Fn(&str) -> bool) -> Result<(), Ru
         removed.map_err(io_error(path.display()))?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::images::ImageStoreConfig;
+
+    #[test]
+    fn an_unreadable_lease_keeps_only_its_image() {
+        let directory = tempfile::tempdir().unwrap();
+        let store = ImageStore::open(ImageStoreConfig::at(directory.path())).unwrap();
+        let layout = store.layout();
+
+        let ids = ["a", "b"].map(|name| {
+            let config = format!(r#"{{"rootfs": {{"diff_ids": []}}, "author": "{name}"}}"#);
+            let image = layout.put_blob(config.as_bytes()).unwrap();
+            let manifest = format!(r#"{{"config": {{"digest": "{image}", "size": 10}}, "layers": []}}"#);
+            let manifest = layout.put_blob(manifest.as_bytes()).unwrap();
+            let reference = format!("r.example.com/{name}:1");
+            let record = RefRecord { reference, manifest, image: image.clone(), target: None, pulled: true };
+            layout.put_reference(&record).unwrap();
+            image
+        });
+        store.acquire_lease(&ids[0], directory.path()).unwrap().unwrap();
+
+        // Not even root can read a symbolic link to itself.
+        let make_unreadable = |lease: &Path| {
+            fs::remove_file(lease).unwrap();
+            std::os::unix::fs::symlink(lease, lease).unwrap();
+        };
+        make_unreadable(&fs::read_dir(layout.directory("leases")).unwrap().next().unwrap().unwrap().path());
+        assert_eq!(prune(&store).unwrap(), 1);
+        assert!(store.by_id(&ids[0]).unwrap().is_some());
+
+        // The name that 0.2.0 gave a lease does not tell its image.
+        let old_lease = layout.directory("leases").join(lease_prefix(directory.path()));
+        fs::write(&old_lease, "").unwrap();
+        make_unreadable(&old_lease);
+        let error = prune(&store).unwrap_err().to_string();
+        assert!(error.contains(old_lease.to_str().unwrap()) && error.contains("make it readable"), "{error}");
+
+        store.release_lease(directory.path());
+        assert_eq!(prune(&store).unwrap(), 1);
+    }
 }
