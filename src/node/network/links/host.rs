@@ -1,8 +1,9 @@
 //! Host configuration: IP forwarding, the DNS address and the route to the service CIDR.
 
 use crate::interface::{IpFamily, NetworkError};
-use crate::links::conn::{Link, Route, RouteConn, address_of};
+use crate::links::conn::{Link, RouteConn, address_of};
 use crate::links::namespace::Namespace;
+use crate::links::routes::Route;
 use crate::links::sysctl;
 use crate::rules::FamilyConfig;
 use rtnetlink::packet_route::address::{AddressAttribute, AddressMessage, AddressScope};

@@ -4,9 +4,10 @@ use crate::interface::{NetworkError, PeerNode};
 use crate::links::backends::{
     BackendContext, Claims, Conflict, DEVICE_PREFIX, Device, DeviceKind, PeerRoute, Plan, by_name, plan,
 };
-use crate::links::conn::{Link, Route, RouteConn};
+use crate::links::conn::{Link, RouteConn};
 use crate::links::devices::Devices;
 use crate::links::namespace::Namespace;
+use crate::links::routes::Route;
 use crate::links::{routing_rules, sysctl};
 use crate::rules::FamilyConfig;
 use crate::tunnel::PrivateKey;

@@ -1,9 +1,10 @@
 //! Pod interfaces: one routed veth pair per pod, without a bridge.
 
 use crate::interface::{IpFamily, KernelError, MissingFeature, NetworkError, PodInterface};
-use crate::links::conn::{Link, Route, RouteConn, address_of, errno};
+use crate::links::conn::{Link, RouteConn, address_of, errno};
 use crate::links::names::{HOST_MAC, POD_INTERFACE, alias, gateway, host_veth_name, parse_alias, pod_mac};
 use crate::links::namespace::Namespace;
+use crate::links::routes::Route;
 use crate::links::sysctl;
 use crate::rules::FamilyConfig;
 use ipnet::IpNet;

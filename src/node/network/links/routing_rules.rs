@@ -1,7 +1,8 @@
 //! Policy routing rules (`ip rule`) for traffic sent by pods.
 
 use crate::interface::{IpFamily, NetworkError};
-use crate::links::conn::{POD_ROUTE_TABLE, PROTOCOL, RouteConn, dump, errno};
+use crate::links::conn::{RouteConn, dump, errno};
+use crate::links::routes::{POD_ROUTE_TABLE, PROTOCOL};
 use ipnet::IpNet;
 use rtnetlink::RuleMessageBuilder;
 use rtnetlink::packet_route::AddressFamily;
