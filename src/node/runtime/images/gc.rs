@@ -64,10 +64,8 @@ fn image_of_unreadable_lease(lease: &Path, error: io::Error) -> Result<String, R
 
     let Some(image) = image.filter(|image| digest_hex(image).is_ok()) else {
         let remedy = "make it readable, or drain the node and delete it";
-        return Err(io_error(format!(
-            "no image can be removed while lease {} is unreadable; {remedy}",
-            lease.display()
-        ))(error));
+        let context = format!("no image can be removed while lease {} is unreadable; {remedy}", lease.display());
+        return Err(io_error(context)(error));
     };
 
     tracing::warn!(
