@@ -61,7 +61,6 @@ jobs:
             conda: prometheus traefik
           - lane: differential api
             conda: kubernetes-server=1.34 kubernetes-client=1.34 etcd
-            differential-options: --full
           - lane: differential controllers
             conda: kubernetes-server=1.34 kubernetes-client=1.34 etcd
           - lane: differential pods
@@ -86,7 +85,7 @@ jobs:
       - name: Run the lane
         env:
           LANE: ${{ matrix.lane }}
-          DIFFERENTIAL_OPTIONS: ${{ matrix.differential-options }}
+          DIFFERENTIAL_OPTIONS: --full
         run: |
           read -ra lane <<<"$LANE"
           sudo --set-home git config --global --add safe.directory '*'

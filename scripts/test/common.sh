@@ -29,3 +29,15 @@ skip() {
   [ -n "${STAGE_DIR:-}" ] || return 0
   record 0 0 1
 }
+
+# await_start DIRECTORY COMMAND...: waits until the command succeeds. The servers' logs are one level below the directory.
+await_start() {
+  local deadline=$((SECONDS + 300))
+  until "${@:2}" >/dev/null 2>&1; do
+    if [ $SECONDS -gt $deadline ]; then
+      tail "$1"/*/*.log >&2 || true
+      fail "a server did not start: '${*:2}' still fails"
+    fi
+    sleep 0.5
+  done
+}

@@ -14,13 +14,7 @@ chaos-tests/differential/peer.sh "$directory/kubernetes" --watch-cache=false &
 "$RAFTSMAN" up --api-only --dir "$directory/raftsman" --controllers=none --service-cluster-ip-range=10.96.0.0/16 &
 
 kubeconfigs=("$directory"/{kubernetes,raftsman}/admin.kubeconfig)
-until [ -s "${kubeconfigs[0]}" ] && [ -s "${kubeconfigs[1]}" ]; do
-  if [ "$(jobs -pr | wc -l)" -lt 2 ] || [ $SECONDS -gt 150 ]; then
-    echo "an API server did not start; see the output above" >&2
-    exit 1
-  fi
-  sleep 0.2
-done
+for kubeconfig in "${kubeconfigs[@]}"; do await_start "$directory" test -s "$kubeconfig"; done
 
 read -ra options <<<"${DIFFERENTIAL_OPTIONS:-}"
 # Debian's Python, for its YAML module.

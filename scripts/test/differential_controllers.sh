@@ -3,34 +3,25 @@
 # See chaos-tests/differential/README.md.
 set -euo pipefail
 
+# shellcheck source=common.sh
+. scripts/test/common.sh
+
 directory=$(mktemp -d)
 trap 'jobs -pr | xargs -r kill; wait; rm -rf "$directory"' EXIT
-
-# await_start COMMAND...: waits until the command succeeds.
-await_start() {
-  until "$@" >/dev/null 2>&1; do
-    if [ $SECONDS -gt 240 ]; then
-      tail "$directory"/kubernetes/*.log >&2
-      echo "a server did not start: '$*' still fails" >&2
-      exit 1
-    fi
-    sleep 1
-  done
-}
 
 kubeconfigs=("$directory"/{kubernetes,raftsman}/admin.kubeconfig)
 controllers=$(printf '%s-controller,' deployment replicaset statefulset daemonset job cronjob disruption garbage-collector)
 
 chaos-tests/differential/peer.sh "$directory/kubernetes" &
 "$RAFTSMAN" up --api-only --dir "$directory/raftsman" --controllers="${controllers}persistentvolume-binder" &
-for kubeconfig in "${kubeconfigs[@]}"; do await_start test -s "$kubeconfig"; done
+for kubeconfig in "${kubeconfigs[@]}"; do await_start "$directory" test -s "$kubeconfig"; done
 
 # The publisher's ConfigMap shows that the controllers have started.
 kube-controller-manager --kubeconfig="${kubeconfigs[0]}" --leader-elect=false --secure-port=0 \
   --controllers="${controllers}persistentvolumeclaim-protection-controller,root-ca-certificate-publisher-controller" \
   --kube-api-qps=1000 --kube-api-burst=1000 --feature-gates=DeploymentReplicaSetTerminatingReplicas=true \
   >"$directory/kubernetes/controllers.log" 2>&1 &
-await_start kubectl --kubeconfig "${kubeconfigs[0]}" get --raw /api/v1/namespaces/default/configmaps/kube-root-ca.crt
+await_start "$directory" kubectl --kubeconfig "${kubeconfigs[0]}" get --raw /api/v1/namespaces/default/configmaps/kube-root-ca.crt
 
 read -ra options <<<"${DIFFERENTIAL_OPTIONS:-}"
 # Debian's Python, for its YAML module.

@@ -20,31 +20,19 @@ clean_up() {
 }
 trap clean_up EXIT
 
-# await_start COMMAND...: waits until the command succeeds.
-await_start() {
-  local deadline=$((SECONDS + 300))
-  until "$@" >/dev/null 2>&1; do
-    if [ $SECONDS -gt $deadline ]; then
-      tail "$directory"/{kubernetes,kubelet}/*.log >&2 || true
-      fail "a server did not start: '$*' still fails"
-    fi
-    sleep 1
-  done
-}
-
 kubeconfigs=("$directory/kubernetes/admin.kubeconfig" "/var/lib/raftsman/$cluster/admin.kubeconfig")
 
 python3 -B chaos-tests/differential/pod_images.py "$RAFTSMAN_IMAGES/busybox.tar" "$directory/images"
 images=("$directory"/images/*.tar)
 
 chaos-tests/differential/peer.sh "$directory/kubernetes" &
-await_start test -s "${kubeconfigs[0]}"
+await_start "$directory" test -s "${kubeconfigs[0]}"
 chaos-tests/differential/pod_peer.sh "$directory/kubelet" "${kubeconfigs[0]}" "$RAFTSMAN_IMAGES/pause.tar" "${images[@]}" &
 
 "$RAFTSMAN" down --name $cluster >/dev/null
 "$RAFTSMAN" up --name $cluster --masters 1 --nodes 1 --no-sample "${images[@]/#/--image=}" >/dev/null
 for kubeconfig in "${kubeconfigs[@]}"; do
-  await_start kubectl --kubeconfig "$kubeconfig" wait node/n1 --for=condition=Ready
+  await_start "$directory" kubectl --kubeconfig "$kubeconfig" wait node/n1 --for=condition=Ready
 done
 
 read -ra options <<<"${DIFFERENTIAL_OPTIONS:-}"

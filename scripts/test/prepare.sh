@@ -67,7 +67,7 @@ install_tools() {
   if selected e2e networks deploy volumes; then packages+=("${e2e_packages[@]}"); fi
   if selected networks deploy; then packages+=(socat); fi
   if selected differential-api differential-controllers differential-pods; then packages+=(openssl python3); fi
-  if selected differential-api; then packages+=(python3-yaml); fi
+  if selected differential-{api,controllers,pods,gateway}; then packages+=(python3-yaml); fi
   if selected explore; then packages+=(etcd-client postgresql-client python3-yaml); fi
   if selected packages; then packages+=(binutils dpkg-dev rpm); fi
   if selected lints; then
