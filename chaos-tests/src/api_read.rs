@@ -51,6 +51,29 @@ pub(crate) fn send(
     })
 }
 
+/// Sends a request to any master of the kubeconfig, which lists those that joined later too. Only `timeout` applies: the
+/// usual connect timeout is shorter than a leadership transfer may hold back a new connection.
+///
+/// # Errors
+/// The kubeconfig cannot be read, or lacks the master. A master that fails to respond is an [`ApiResult`].
+pub fn request_at(
+    c: &Cluster,
+    master: &str,
+    method: Method,
+    path: &str,
+    body: Option<&Value>,
+    timeout: Duration,
+) -> Result<ApiResult> {
+    block_on_thread(async {
+        let mut config = access(c, Some(c.context(master))).await?.config;
+        config.connect_timeout = None;
+        let client = single_server_client(config)?;
+
+        let result = tokio::time::timeout(timeout, request(&client, method, path, body)).await;
+        Ok(result.unwrap_or_else(|_| ApiResult::Unknown(format!("timed out after {timeout:?}"))))
+    })
+}
+
 /// Reads a field of an object, choosing the master as [`read`] does. `object` is `KIND [-n NAMESPACE] NAME` and `path`
 /// is a JSONPath; input and output follow kubectl.
 ///

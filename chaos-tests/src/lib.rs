@@ -28,5 +28,6 @@ mod time_limit;
 pub mod workloads;
 pub mod writer;
 
+pub use api_read::request_at;
 pub use raftsman_chaos::{record, report};
 pub use raftsman_sim::invariants;

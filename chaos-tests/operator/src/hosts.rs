@@ -2,11 +2,9 @@
 
 use anyhow::Result;
 use clap::ValueEnum;
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ValueEnum)]
-#[serde(rename_all = "lowercase")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum Host {
     M1,
     M2,
@@ -16,7 +14,6 @@ pub enum Host {
     N1,
     N2,
     /// Runs clones.
-    #[serde(other)]
     Spare,
 }
 
@@ -45,8 +42,7 @@ impl Shape {
 }
 
 /// Steps that change a host's files or clock expect it to be off.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case", tag = "step", content = "on")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
     /// In seconds.
     Wait(u64),
@@ -105,8 +101,7 @@ pub enum Step {
 }
 
 /// What a sequence without apps runs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Workload {
     /// A Deployment that selects one node.
     Pinned,
@@ -127,7 +122,7 @@ pub const SIMULATED_WORKLOADS: [Workload; 5] =
 pub const WORKLOADS: [Workload; 4] = [Workload::Pinned, Workload::Local, Workload::Fenced, Workload::Unfenced];
 
 /// A period in which one container ran.
-#[derive(Debug, Clone, Copy, Deserialize)]
+#[derive(Debug, Clone, Copy)]
 pub struct Run {
     pub workload: Workload,
     /// The pod's node. A clone reports its original.
@@ -141,7 +136,7 @@ pub struct Run {
 }
 
 /// A master that has acknowledged a write, and what it returned after all masters had been written to.
-#[derive(Debug, Clone, Deserialize)]
+#[derive(Debug, Clone)]
 pub struct Served {
     pub master: Host,
     pub acknowledged: u64,
@@ -149,7 +144,7 @@ pub struct Served {
 }
 
 /// A period in which an app's container ran, and wrote to its volume. Times are those of [`Hosts::now`].
-#[derive(Debug, Clone, Deserialize)]
+#[derive(Debug, Clone)]
 pub struct AppRun {
     pub app: usize,
     /// The pod's UID.
@@ -163,21 +158,21 @@ pub struct AppRun {
 }
 
 /// A pod in the API.
-#[derive(Debug, Clone, Deserialize)]
+#[derive(Debug, Clone)]
 pub struct AppPod {
     pub app: usize,
     pub uid: String,
     pub is_deleting: bool,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Connection {
     /// Another app, or else the machine of a node other than the pod's own.
     pub from: Option<usize>,
     pub to: usize,
 }
 
-#[derive(Debug, Clone, Default, Deserialize)]
+#[derive(Debug, Clone, Default)]
 pub struct AppObservation {
     /// Since the previous observation.
     pub runs: Vec<AppRun>,
@@ -194,7 +189,7 @@ impl AppObservation {
     }
 }
 
-#[derive(Debug, Clone, Default, Deserialize)]
+#[derive(Debug, Clone, Default)]
 pub struct Observation {
     pub served: Vec<Served>,
     pub ready_nodes: Vec<Host>,

@@ -30,7 +30,8 @@ const MAX_SHRUNK: u64 = 10;
 /// Run seeded sequences of what people do to hosts
 #[derive(Parser)]
 struct Options {
-    /// Create local clusters with this name from the binary in RAFTSMAN, instead of simulating
+    /// Create local clusters with this name from the binary in RAFTSMAN, instead of simulating; OPERATOR_LOGS
+    /// names a directory that keeps their steps and logs
     #[arg(long)]
     cluster: Option<String>,
     /// The first seed
@@ -74,7 +75,9 @@ fn print(sequence: &Sequence, violations: &[Violation]) {
 /// Returns whether the sequence passed.
 fn run_real(cluster: &str, sequence: &Sequence) -> Result<bool> {
     let mut violations = Vec::new();
-    let result = operator::run(sequence, &mut real::RealHosts::create(cluster, sequence)?, &mut violations);
+    let mut hosts = real::RealHosts::new(cluster, sequence)?;
+    let result = hosts.create().and_then(|()| operator::run(sequence, &mut hosts, &mut violations));
+    drop(hosts);
 
     print(sequence, &violations);
     if let Err(error) = &result {
@@ -89,6 +92,11 @@ fn shrink(sequence: Sequence, violation: &Violation) -> Result<Sequence> {
 
 fn main() -> Result<ExitCode> {
     let options = Options::parse();
+    if options.cluster.is_some() {
+        real::isolate()?;
+        real::interrupt::install()?;
+    }
+
     let count = if options.actions.is_some() { 1 } else { options.count };
     let generate = match (options.tours, options.apps) {
         (true, true) => tour::generate_with_apps,
@@ -112,6 +120,7 @@ fn main() -> Result<ExitCode> {
             let sequence = sequence.for_real_hosts();
             println!("seed {seed}: {sequence}");
             failed += u64::from(!run_real(cluster, &sequence)?);
+            real::interrupt::check()?;
         } else if let Some(violation) = simulate(&sequence)?.first() {
             failed += 1;
             if failed <= MAX_SHRUNK {

@@ -29,7 +29,7 @@ mod watchers;
 pub use churn::{CHURN_CRD_SELECTOR, Churn};
 pub(crate) use http::{client_pod_requests, fetch_page};
 pub use log_sink::LogSink;
-pub use pod_logs::PodLogDir;
+pub use pod_logs::{PodLogDir, uptime};
 
 use crate::cluster::Cluster;
 use crate::invariants::{Event, Observation};

@@ -7,14 +7,15 @@ pub const ATTACHING_DRIVER: &str = "network.example.com";
 pub const LOCAL_DRIVER: &str = "disks.example.com";
 /// The topology key of [`LOCAL_DRIVER`].
 pub const LOCAL_DRIVER_KEY: &str = "disks.example.com/node";
+pub const IMAGE: &str = "raftsman.local/busybox:1";
+/// Real hosts replace this with a directory of the machine.
+pub const SHARED_DIR: &str = "/SHARED";
 
 const HOSTNAME: &str = "kubernetes.io/hostname";
 /// In a local cluster, each host has its own.
 const HOST_DIR: &str = "/var/lib/kubelet";
-/// The driver of real hosts replaces this with a directory of the machine.
-const SHARED_DIR: &str = "/SHARED";
 
-/// Serves the pod's UID, and reports what it found in its volume twice a second; `../../real/apps.py` reads both. The
+/// Serves the pod's UID, and reports what it found in its volume twice a second; `../real/apps.rs` reads both. The
 /// report is in `/dev/shm`, because another volume would change how the pod fails over.
 const SCRIPT: &str = r#"
 echo $POD >/dev/shm/index.html
@@ -159,7 +160,7 @@ fn template(app: &App, index: usize, home: &str) -> Value {
     let field = |name: &str, path: &str| json!({ "name": name, "valueFrom": { "fieldRef": { "fieldPath": path } } });
     let container = json!({
         "name": "main",
-        "image": "raftsman.local/busybox:1",
+        "image": IMAGE,
         "command": ["sh", "-c", SCRIPT],
         "env": [
             { "name": "APP", "value": index.to_string() },

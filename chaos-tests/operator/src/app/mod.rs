@@ -2,7 +2,7 @@
 
 mod manifest;
 
-pub use manifest::{ATTACHING_DRIVER, LOCAL_DRIVER, LOCAL_DRIVER_KEY, index_of, manifest};
+pub use manifest::{ATTACHING_DRIVER, IMAGE, LOCAL_DRIVER, LOCAL_DRIVER_KEY, SHARED_DIR, index_of, manifest};
 
 use crate::sequence::{name, parse, pick};
 use anyhow::{Error, Result};
