@@ -1,183 +1,24 @@
-//! Executes a chaos run: starts the workloads, injects and heals the scheduled faults, heals everything, then waits for
-//! full recovery.
+//! Injects and heals the faults of a schedule, and records their spans.
 
-use crate::cluster::Cluster;
 use crate::faults::{Fault, NoTarget, Unconfirmed, build};
 use crate::interference::{explains_disk_error, explains_failed_heal, explains_no_response, is_disturbed};
-use crate::invariants::{Event, Observation};
-use crate::lab::{Claim, HostResource, Lab, MasterClients};
-use crate::record::{Dashboard, FaultImpact, FaultSpan, KnownOutage, RunRecord};
+use crate::lab::{Claim, HostResource, Lab};
+use crate::record::{FaultImpact, FaultSpan, KnownOutage, RunRecord};
 use crate::recovery;
 use crate::schedule::{HostSelector, Schedule, Step, resolve};
-use crate::workloads::{Context, NAMESPACE, PodLogDir, Workload, all, status};
+use crate::workloads::{Context, status};
 use anyhow::{Context as _, Result};
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, UNIX_EPOCH};
-use tokio::task::JoinHandle;
+use std::time::Duration;
 
-/// Timeout for watchers to see the last change.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 /// A restarted host excuses failures until it is operational, but for at most this long.
 const HOST_STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 const HEAL_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// The load on the cluster during a schedule.
-pub struct Load {
-    /// Workloads that run beside the usual ones.
-    pub extra: Vec<Arc<dyn Workload>>,
-    /// Multiplies the pauses between rollouts, Jobs and command line invocations.
-    pub think_time_factor: u32,
-    /// Multiplies the pause between operations on registers.
-    pub request_pause_factor: u32,
-}
-
-/// Runs a schedule on a running cluster, and heals the cluster whatever happens. `stop` ends the run early.
-///
-/// # Errors
-/// The workloads could not start, or an operation on the machine other than a fault failed.
-pub async fn run_schedule(
-    lab: Arc<Lab>,
-    schedule: &Schedule,
-    scratch: &Path,
-    load: Load,
-    stop: Arc<AtomicBool>,
-    log: fn(&str),
-) -> Result<RunRecord> {
-    let journal = PodLogDir::new(scratch)?;
-    let api = MasterClients::open(&lab.cluster).await?;
-    let mut context = Context::new(api, lab.cluster.clone(), journal.clone(), schedule.seed.unwrap_or(0))?;
-    context.think_time_factor = load.think_time_factor;
-    context.request_pause_factor = load.request_pause_factor;
-
-    create_namespace(&lab.cluster)?;
-    let mut workloads = all(&journal, schedule.loses_writes());
-    workloads.extend(load.extra);
-    for workload in &workloads {
-        workload.prepare(&context).await.with_context(|| format!("prepare {}", workload.name()))?;
-    }
-
-    context.record.lock().masters = context.api.names().len();
-    context.record.lock().loses_writes = schedule.loses_writes();
-    let url = format!("https://{}:6443", lab.cluster.address("m1")?);
-    context.reset_clock()?;
-    context.record.lock().dashboard = Some(Dashboard { url, run_start: UNIX_EPOCH.elapsed()? });
-
-    // Host logs have wall-clock times, the report has seconds since this moment.
-    let started = format!("workloads are running; time 0 is {}", jiff::Timestamp::now());
-    log(&started);
-    context.note(started);
-
-    let tasks = WorkloadTasks::spawn(&workloads, &context);
-
-    run_faults(&lab, schedule, &context, &stop, log).await;
-    // A run that was stopped early is not held to the schedule's expectations.
-    if !stop.load(Ordering::Relaxed) {
-        let mut record = context.record.lock();
-        record.must_move = schedule.must_move();
-        record.isolated_faults = schedule.isolated_faults();
-    }
-
-    let healing = Arc::clone(&lab);
-    let healed = tokio::task::spawn_blocking(move || healing.heal_everything()).await?;
-    if let Err(error) = healed {
-        context.record.lock().workload_errors.push(format!("failed to heal all faults: {error:#}"));
-    }
-
-    let healed_at = context.now();
-    context.record.lock().healed = Some(healed_at);
-    log("all faults are healed");
-    recovery::wait_for_full_recovery(&context, healed_at).await;
-
-    tasks.stop(&context).await?;
-
-    for workload in &workloads {
-        if let Err(error) = workload.finish(&context).await {
-            context.record.lock().workload_errors.push(format!("{}: {error:#}", workload.name()));
-        }
-    }
-
-    let record = std::mem::take(&mut *context.record.lock());
-    Ok(record)
-}
-
-/// The running workloads.
-struct WorkloadTasks {
-    writers: Vec<JoinHandle<()>>,
-    watchers: Vec<JoinHandle<()>>,
-}
-
-impl WorkloadTasks {
-    fn spawn(workloads: &[Arc<dyn Workload>], context: &Context) -> Self {
-        let mut tasks = Self { writers: Vec::new(), watchers: Vec::new() };
-
-        for workload in workloads {
-            let group = if workload.is_watcher() { &mut tasks.watchers } else { &mut tasks.writers };
-            group.push(tokio::spawn(run_workload(Arc::clone(workload), context.clone())));
-        }
-
-        tasks
-    }
-
-    /// Stops the writers, and then the watchers, once they have seen the last write.
-    async fn stop(self, context: &Context) -> Result<()> {
-        context.stop();
-        for task in self.writers {
-            task.await.context("a workload task failed")?;
-        }
-
-        // No more writes happen from here on.
-        let end = context.now() + CATCH_UP_TIMEOUT;
-        while context.now() < end && !caught_up(&context.record.lock().events) {
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-        // Command-line watchers see a change about as soon as these do.
-        tokio::time::sleep(Duration::from_secs(1)).await;
-
-        context.close();
-        for task in self.watchers {
-            task.await.context("a watcher task failed")?;
-        }
-
-        Ok(())
-    }
-}
-
-/// Whether every watcher has seen the latest change that any watcher has seen.
-fn caught_up(events: &[Event]) -> bool {
-    let mut last = 0;
-    let mut progress = BTreeMap::new();
-    for event in events {
-        match &event.observation {
-            Observation::Change { revision, .. } => last = last.max(*revision),
-            Observation::Watching { watcher, after } => {
-                progress.insert(*watcher, *after);
-            }
-            Observation::Watched { watcher, revision, .. } => {
-                progress.insert(*watcher, *revision);
-            }
-            _ => {}
-        }
-    }
-    progress.values().all(|revision| *revision >= last)
-}
-
-async fn run_workload(workload: Arc<dyn Workload>, context: Context) {
-    if let Err(error) = workload.run(&context).await {
-        context.record.lock().workload_errors.push(format!("{}: {error:#}", workload.name()));
-    }
-}
-
-fn create_namespace(cluster: &Cluster) -> Result<()> {
-    cluster.k(&format!("create namespace {NAMESPACE}"))?;
-    cluster.k(&format!("-n {NAMESPACE} wait --for=create sa/default --timeout=20s"))?;
-    cluster.k(&format!("-n {NAMESPACE} create configmap service")).map(drop)
-}
-
 /// Starts each step at its scheduled time. A step is healed when it ends, or immediately on `stop`.
-async fn run_faults(lab: &Arc<Lab>, schedule: &Schedule, context: &Context, stop: &Arc<AtomicBool>, log: fn(&str)) {
+pub async fn run_faults(lab: &Arc<Lab>, schedule: &Schedule, context: &Context, stop: &Arc<AtomicBool>, log: fn(&str)) {
     let stopped = || stop.load(Ordering::Relaxed);
     let until = async |at: Duration| {
         while context.now() < at && !stopped() {
@@ -476,33 +317,5 @@ fn heal(fault: &mut dyn Fault, lab: &Lab, context: &Context, at: usize) -> Resul
         if !should_retry {
             return Err(error.context(format!("healing failed repeatedly; first error: {first}")));
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn caught_up_once_every_watcher_saw_the_last_change() {
-        let event = |observation| Event { at: Duration::ZERO, observation };
-        let delivered = |watcher, revision| {
-            let key = "r-0".to_owned();
-            let member = 0;
-            let value = Some(1);
-            [
-                event(Observation::Change { member, revision, key: key.clone(), value }),
-                event(Observation::Watched { watcher, member, revision, key, value }),
-            ]
-        };
-
-        let mut events: Vec<Event> = (0..2).map(|watcher| event(Observation::Watching { watcher, after: 5 })).collect();
-        assert!(caught_up(&events));
-
-        events.extend(delivered(0, 7));
-        assert!(!caught_up(&events));
-
-        events.extend(delivered(1, 7));
-        assert!(caught_up(&events));
     }
 }
