@@ -2,6 +2,7 @@
 
 use crate::cluster::{Cluster, CommandOutput};
 use crate::measurements::Measurements;
+use crate::steps::markdown::code_blocks;
 use anyhow::{Context, Result, ensure};
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -24,15 +25,15 @@ pub fn examples(c: &Cluster, _: &mut Measurements) -> Result<()> {
 
         let text = std::fs::read_to_string(&path)?;
         let file_name = || path.display().to_string();
-        for manifest in blocks(&text, "```yaml") {
+        for manifest in code_blocks(&text).filter(|block| block.language == "yaml").map(|block| block.code) {
             if manifest.contains("apiVersion: ") && !SKIPPED_API_GROUPS.iter().any(|group| manifest.contains(group)) {
                 c.kubectl_with(&["apply", "--dry-run=server", "-f", "-"], manifest)?.ok().with_context(file_name)?;
                 manifests += 1;
             }
         }
 
-        for lines in blocks(&text, &format!("{TESTED_MARKER}\n```sh")) {
-            run_shell(c, lines)?.ok().with_context(file_name)?;
+        for block in code_blocks(&text).filter(|block| block.preceding_line == TESTED_MARKER) {
+            run_shell(c, block.code)?.ok().with_context(file_name)?;
             commands += 1;
         }
     }
@@ -41,11 +42,6 @@ pub fn examples(c: &Cluster, _: &mut Measurements) -> Result<()> {
 
     c.k("delete clusterrolebinding me")?;
     c.k("-n kube-system delete serviceaccount me").map(drop)
-}
-
-/// The fenced code blocks that start with `opening`.
-pub(super) fn blocks<'a>(text: &'a str, opening: &str) -> Vec<&'a str> {
-    text.split(&format!("{opening}\n")).skip(1).filter_map(|rest| rest.split("\n```").next()).collect()
 }
 
 fn run_shell(c: &Cluster, lines: &str) -> Result<CommandOutput> {

@@ -1,20 +1,13 @@
 //! The manual's page on federations, whose examples the steps run.
 
+use crate::steps::markdown::{CodeBlock, code_blocks};
 use anyhow::{Context, Result};
 
 pub const MANUAL: &str = include_str!("../../../docs/federation.md");
 
-/// A fenced code block.
-pub struct Example {
-    pub language: &'static str,
-    pub code: &'static str,
-}
-
 /// The first example that contains `text`.
-pub fn example(text: &str) -> Result<Example> {
-    let block = MANUAL.split("```").skip(1).step_by(2).find(|block| block.contains(text));
-    let block = block.with_context(|| format!("the manual has no example with {text:?}"))?;
-    let (language, code) = block.split_once('\n').context("empty code block")?;
+pub fn example(text: &str) -> Result<CodeBlock<'static>> {
+    let block = code_blocks(MANUAL).find(|block| block.code.contains(text));
 
-    Ok(Example { language, code })
+    block.with_context(|| format!("the manual has no example with {text:?}"))
 }

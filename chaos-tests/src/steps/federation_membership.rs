@@ -5,6 +5,7 @@ use super::federation_placement::{apply_example, grant_shop, wait_for_replicas};
 use crate::cluster::{Cluster, CommandOutput};
 use crate::measurements::Measurements;
 use crate::steps::federation_manual::MANUAL;
+use crate::steps::markdown::code_blocks;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use std::process::Command;
@@ -179,8 +180,8 @@ fn with_same_ranges(profile: &Value) -> Result<Value> {
 
 /// Runs the manual's marked commands, whose hub is named `demo`.
 fn run_manual(hub: &Cluster) -> Result<()> {
-    let (_, rest) = MANUAL.split_once("<!-- tried in a federation -->\n```sh\n").context("no marked commands")?;
-    let (commands, _) = rest.split_once("```").context("unterminated block")?;
+    let marked = code_blocks(MANUAL).find(|block| block.preceding_line == "<!-- tried in a federation -->");
+    let commands = marked.context("no marked commands")?.code;
     let script = format!("raftsman() {{ timeout 120 \"$BINARY\" \"$@\"; }}\n{}", commands.replace("demo", &hub.name));
     let output = Command::new("bash").args(["-eo", "pipefail", "-c", &script]).env("BINARY", &hub.raftsman).output()?;
     CommandOutput::from_output(output).ok().map(drop)

@@ -6,6 +6,7 @@ use crate::measurements::Measurements;
 use crate::steps::BUSYBOX;
 use crate::steps::federation::Federation;
 use crate::steps::federation_manual::MANUAL;
+use crate::steps::markdown::code_blocks;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
@@ -48,8 +49,8 @@ pub fn wait_for_replicas(workload: &str, clusters: &[&Cluster], replicas: u32) -
 
 /// The manual's first example: six replicas of `deployment/web` and their ConfigMap, divided among all clusters.
 pub fn apply_example(hub: &Cluster) -> Result<()> {
-    let example = MANUAL.split("```yaml\n").nth(1).and_then(|rest| rest.split("```").next());
-    hub.apply(example.context("the manual's first manifest")?)?;
+    let example = code_blocks(MANUAL).find(|block| block.language == "yaml");
+    hub.apply(example.context("the manual's first manifest")?.code)?;
     on_hub(
         hub,
         r#"patch placementpolicy web --type=merge -p {"spec":{"returnSeconds":2,"rollout":{"pauseSeconds":0}}}"#,

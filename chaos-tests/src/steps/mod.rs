@@ -61,6 +61,7 @@ mod machine;
 mod manual;
 mod manual_join;
 mod mariadb_client;
+mod markdown;
 mod masters;
 mod members;
 mod nat;

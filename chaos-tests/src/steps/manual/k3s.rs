@@ -3,10 +3,11 @@
 //! A second local cluster stands in for k3s, so this shows nothing about k3s' own objects or directories.
 
 use super::terminal::Terminal;
-use super::{code_blocks, with_cluster};
+use super::with_cluster;
 use crate::cluster::Cluster;
 use crate::measurements::Measurements;
 use crate::steps::BUSYBOX;
+use crate::steps::markdown::{code_blocks, code_of};
 use anyhow::{Result, ensure};
 use std::time::Duration;
 
@@ -53,7 +54,7 @@ pub fn moves_a_namespace(c: &Cluster, _: &mut Measurements) -> Result<()> {
 }
 
 fn follow(k3s: &Cluster, target: &Cluster) -> Result<()> {
-    let [objects, volumes, ingress, way_back] = code_blocks(PAGE)?;
+    let [objects, volumes, ingress, way_back] = code_of(code_blocks(PAGE))?;
 
     k3s.k("create namespace shop")?;
     k3s.apply(&SHOP.replace("IMAGE", BUSYBOX))?;

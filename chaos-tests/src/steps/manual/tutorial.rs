@@ -4,9 +4,10 @@
 //! bucket.
 
 use super::terminal::Terminal;
-use super::{code_blocks, with_cluster};
+use super::with_cluster;
 use crate::cluster::Cluster;
 use crate::measurements::Measurements;
+use crate::steps::markdown::{code_blocks, code_of};
 use crate::steps::registry::busybox_archive;
 use crate::steps::replicated_volume::wait_until_healthy;
 use crate::steps::s3_backup::{BackupSection, start_mock};
@@ -28,7 +29,7 @@ pub fn keeps_a_database(c: &Cluster, measurements: &mut Measurements) -> Result<
 
 fn follow(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let (_, ending) = PAGE.split_once(FIRST_HEADING).context("the tutorial has no section on backups")?;
-    let [backup_settings, manifest, insert, select, restore] = code_blocks(ending)?;
+    let [backup_settings, manifest, insert, select, restore] = code_of(code_blocks(ending))?;
 
     let terminal = Terminal::open(c)?;
     let bucket = start_mock(c)?;

@@ -1,7 +1,7 @@
 //! The files and commands of `docs/tutorial.md`, up to the running application.
 
-use crate::steps::doc_examples::blocks;
-use anyhow::{Context, Result, anyhow};
+use crate::steps::markdown::{code_blocks, code_of};
+use anyhow::{Context, Result};
 
 const PAGE: &str = include_str!("../../../../docs/tutorial.md");
 
@@ -44,8 +44,8 @@ fn section_blocks<const COUNT: usize>(heading: &str, language: &str) -> Result<[
         .find(|(title, _)| title.ends_with(heading))
         .with_context(|| format!("the tutorial has no section {heading:?}"))?;
 
-    <[&str; COUNT]>::try_from(blocks(text, &format!("```{language}")))
-        .map_err(|code| anyhow!("the tutorial's section {heading:?} has {} {language} blocks, not {COUNT}", code.len()))
+    code_of(code_blocks(text).filter(|block| block.language == language))
+        .with_context(|| format!("the {language} blocks of the tutorial's section {heading:?}"))
 }
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
 //! Real databases lose their node again and again, by a power cut and by a cut of its network in turn.
 
-use super::setting;
 use super::testbed::{TIMEOUT, Testbed, with_cluster};
 use super::workload::{NAME, Workload};
 use crate::cluster::Cluster;
+use crate::environment;
 use crate::faults::Fault as _;
 use crate::measurements::Measurements;
 use crate::steps::mariadb_client::USER;
@@ -56,7 +56,7 @@ fn create_user(c: &Cluster) -> Result<()> {
 }
 
 fn fail_over_repeatedly(testbed: &Testbed, database: Database, measurements: &mut Measurements) -> Result<()> {
-    let count = setting("RAFTSMAN_VOLUME_FAILOVERS")?.unwrap_or(DEFAULT_FAILOVERS);
+    let count = environment::number("RAFTSMAN_VOLUME_FAILOVERS")?.unwrap_or(DEFAULT_FAILOVERS);
     let c = testbed.cluster();
     let writer = RowWriter::connect(c, database, NAME)?;
 

@@ -2,9 +2,9 @@
 
 use super::block_writer::{self, BlockWriter};
 use super::schedule::{self, Fault, Kind, Target};
-use super::setting;
 use super::testbed::{TIMEOUT, Testbed, with_cluster};
 use crate::cluster::Cluster;
+use crate::environment;
 use crate::faults::Fault as _;
 use crate::measurements::Measurements;
 use anyhow::{Context, Result, ensure};
@@ -14,8 +14,8 @@ use std::time::{Duration, Instant};
 const DEFAULT_FAULTS: u64 = 200;
 
 pub fn against_block_writer(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
-    let count = setting("RAFTSMAN_VOLUME_FAULTS")?.unwrap_or(DEFAULT_FAULTS);
-    let seed = setting("RAFTSMAN_VOLUME_SEED")?.unwrap_or_else(|| rand::random::<u32>().into());
+    let count = environment::number("RAFTSMAN_VOLUME_FAULTS")?.unwrap_or(DEFAULT_FAULTS);
+    let seed = environment::number("RAFTSMAN_VOLUME_SEED")?.unwrap_or_else(|| rand::random::<u32>().into());
     println!("        {count} faults with RAFTSMAN_VOLUME_SEED={seed}");
 
     with_cluster(c, block_writer::IMAGE, |testbed| {

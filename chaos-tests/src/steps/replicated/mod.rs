@@ -14,7 +14,6 @@ mod testbed;
 mod workload;
 
 use crate::steps::{Step, deploy};
-use anyhow::{Context, Result};
 
 pub(super) fn steps() -> Vec<(&'static str, Step)> {
     vec![
@@ -28,11 +27,4 @@ pub(super) fn steps() -> Vec<(&'static str, Step)> {
         ("volumes: a greedy user exhausts neither memory nor disk", greed::exhausts_nothing),
         ("volumes: deploy spares a second copy, and --destroy keeps all", deploy::with_replicated_volume),
     ]
-}
-
-/// The number in an environment variable, if that is set and not empty.
-fn setting(variable: &str) -> Result<Option<u64>> {
-    let text = std::env::var(variable).ok().filter(|text| !text.is_empty());
-
-    text.map(|text| text.parse().with_context(|| format!("{variable}={text} is no number"))).transpose()
 }

@@ -10,6 +10,7 @@ mod transfer;
 mod websocket;
 
 use crate::cluster::Cluster;
+use crate::environment::{self, SEED_VARIABLE};
 use crate::lab::run;
 use crate::measurements::Measurements;
 use crate::steps::concurrent::concurrently;
@@ -103,12 +104,9 @@ const SHORT_CASES: [Case; 14] = [
 const SHORT_PAYLOAD_BYTES: usize = 3 << 20;
 
 pub fn deliver_every_byte(c: &Cluster, _: &mut Measurements) -> Result<()> {
-    let seed = match std::env::var("RAFTSMAN_SEED") {
-        Ok(seed) => seed.parse().context("RAFTSMAN_SEED must be a number")?,
-        Err(_) => rand::random(),
-    };
+    let seed = environment::number(SEED_VARIABLE)?.unwrap_or_else(rand::random);
 
-    let result = run_cases(c, seed).with_context(|| format!("with RAFTSMAN_SEED={seed}"));
+    let result = run_cases(c, seed).with_context(|| format!("with {SEED_VARIABLE}={seed}"));
     c.k("delete pod -l step=streams --timeout=60s")?;
     result
 }

@@ -1,7 +1,8 @@
 //! Seeded parts for large objects.
 
 use super::manifests::{main_container, script_pod};
-use anyhow::{Context, Result};
+use crate::environment::{self, SEED_VARIABLE};
+use anyhow::Result;
 use rand::rngs::StdRng;
 use rand::seq::{SliceRandom, index};
 use rand::{RngExt, SeedableRng};
@@ -12,7 +13,6 @@ pub const MIB: usize = 1 << 20;
 /// The longest value that a ConfigMap can hold under the key of [`Generator::data`].
 pub const LARGEST_VALUE: usize = MIB - 4;
 
-const SEED_VARIABLE: &str = "RAFTSMAN_SEED";
 const DEFAULT_SEED: u64 = 1;
 const NESTING_DEPTH: usize = 100;
 
@@ -23,12 +23,7 @@ pub struct Generator {
 impl Generator {
     /// Each step starts from the seed, so that it generates the same objects when it runs alone.
     pub fn seeded() -> Result<Self> {
-        let seed = match std::env::var_os(SEED_VARIABLE) {
-            Some(text) => {
-                text.to_string_lossy().parse().with_context(|| format!("{SEED_VARIABLE} must be a number"))?
-            }
-            None => DEFAULT_SEED,
-        };
+        let seed = environment::number(SEED_VARIABLE)?.unwrap_or(DEFAULT_SEED);
         println!("        with {SEED_VARIABLE}={seed}");
 
         Ok(Self { random: StdRng::seed_from_u64(seed) })
