@@ -5,6 +5,7 @@ use super::kubeconfig::Kubeconfig;
 use super::manifests::{WEB_PORT, web_pod};
 use super::monitor::repeat_during;
 use super::netns::{Netns, on_host};
+use super::processes;
 use super::testbed::{MASTER, NODE, Testbed};
 use super::user::{User, text_at};
 use crate::cluster::Cluster;
@@ -84,6 +85,8 @@ pub fn blackhole_routes(testbed: &Testbed) -> Result<()> {
 /// The node's own table cuts it off from the master. While the agent is down, the bystander can only serve its clients.
 pub fn node_recovers(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let testbed = Testbed::open(c)?;
+    processes::check_peaks().context("before the restart")?;
+
     let restart = || {
         c.host("stop", NODE)?;
         let inserted = on_host(c, NODE, "nft insert rule ip raftsman filter-output tcp dport 6444 drop");
@@ -92,6 +95,9 @@ pub fn node_recovers(c: &Cluster, _: &mut Measurements) -> Result<()> {
         testbed.admin.start_pod("recovered", web_pod("recovered"))
     };
 
-    repeat_during(|| testbed.bystander.request_page(), restart)?;
-    testbed.bystander.work().context("the bystander, after the restart")
+    let recovered = repeat_during(|| testbed.bystander.request_page(), restart)
+        .and_then(|()| testbed.bystander.work().context("the bystander, after the restart"));
+
+    // Also after a failure, or each later step would report the restart.
+    recovered.and(processes::record_node(c))
 }

@@ -17,6 +17,7 @@ mod monitor;
 mod netns;
 mod node_limits;
 mod ownership;
+mod processes;
 mod report;
 mod shapes;
 mod shares;

@@ -1,31 +1,23 @@
 //! What must hold during a step: the bystander works, and what all tenants share stays ready and within its memory.
 
-use super::netns::on_host;
-use super::testbed::{GATEWAY_NAMESPACE, MASTER, NODE, Testbed};
+use super::processes;
+use super::testbed::{GATEWAY_NAMESPACE, NODE, Testbed};
 use super::user::{list_at, text_at};
 use crate::cluster::Cluster;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
-use std::collections::BTreeSet;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 const ROUND_INTERVAL: Duration = Duration::from_secs(2);
-/// Peak resident memory of the master.
-const MASTER_MAX_MIB: u64 = 1024;
-/// Peak resident memory of the node's agent, and of its resolver.
-const NODE_MAX_MIB: u64 = 512;
 
 /// Runs `step` while the bystander works. What the step returns, such as open responses, is held until all is checked.
 pub fn undisturbed<T>(c: &Cluster, step: impl FnOnce(&Testbed) -> Result<T>) -> Result<()> {
     let testbed = Testbed::open(c)?;
-    let mut processes = SharedProcess::list(c, MASTER, MASTER_MAX_MIB)?;
-    processes.extend(SharedProcess::list(c, NODE, NODE_MAX_MIB)?);
     let before = Readiness::read(&testbed)?;
 
     let held = repeat_during(|| testbed.bystander.work(), || step(&testbed))?;
-    let peaks: Vec<String> = processes.iter().map(SharedProcess::check_peak).collect::<Result<_>>()?;
-    println!("        peak memory: {}", peaks.join(", "));
+    println!("        peak memory: {}", processes::check_peaks()?.join(", "));
     check_gateway(&testbed)?;
     drop(held);
 
@@ -55,38 +47,6 @@ pub fn repeat_during<T>(round: impl Fn() -> Result<()> + Send, step: impl FnOnce
             (Err(error), Err(disturbance)) => bail!("{error:#}; and the bystander was disturbed: {disturbance:#}"),
         }
     })
-}
-
-/// A process that serves all tenants.
-struct SharedProcess {
-    host: &'static str,
-    pid: u32,
-    max_mib: u64,
-}
-
-impl SharedProcess {
-    /// The host's main process and its resolver.
-    fn list(c: &Cluster, host: &'static str, max_mib: u64) -> Result<Vec<Self>> {
-        let main = std::fs::read_to_string(c.dir().join(host).join("pid"))?;
-        let listeners = on_host(c, host, "ss --listening --udp --processes")?;
-
-        let listening = listeners.split(',').filter_map(|field| field.strip_prefix("pid="));
-        let pids: BTreeSet<u32> = listening.chain([main.trim()]).map(str::parse).collect::<Result<_, _>>()?;
-        Ok(pids.into_iter().map(|pid| Self { host, pid, max_mib }).collect())
-    }
-
-    /// Describes the peak. Fails if it is too high, or if the process has ended.
-    fn check_peak(&self) -> Result<String> {
-        let Self { host, pid, max_mib } = self;
-        let ended = || format!("process {pid} of {host} has ended");
-
-        let status = std::fs::read_to_string(format!("/proc/{pid}/status")).with_context(ended)?;
-        let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).with_context(ended)?;
-        let peak_mib = peak.trim_end_matches("kB").trim().parse::<u64>()? >> 10;
-
-        ensure!(peak_mib <= *max_mib, "process {pid} of {host} took {peak_mib} MiB, more than {max_mib}");
-        Ok(format!("{host} {peak_mib} MiB"))
-    }
 }
 
 fn gateway_pod(testbed: &Testbed) -> Result<Value> {

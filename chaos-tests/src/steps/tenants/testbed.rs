@@ -3,9 +3,10 @@
 use super::TIMEOUT;
 use super::bystander::Bystander;
 use super::manifests::{labeled, web_pod};
+use super::processes;
 use super::user::{User, list_at};
 use crate::cluster::Cluster;
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::sync::OnceLock;
@@ -18,7 +19,7 @@ pub const NOISY: &str = "noisy";
 const LANE_LABEL: &str = "tenants-lane";
 
 /// The outcome of [`Testbed::prepare`], which only the first step of a run calls.
-static PREPARED: OnceLock<Result<(), String>> = OnceLock::new();
+static PREPARED: OnceLock<Result<()>> = OnceLock::new();
 
 pub struct Testbed {
     pub cluster: Cluster,
@@ -38,8 +39,11 @@ impl Testbed {
         let testbed =
             Self { cluster: c.clone(), limited: admin.tenant("limited"), noisy: admin.tenant(NOISY), admin, bystander };
 
-        let prepared = PREPARED.get_or_init(|| testbed.prepare().map_err(|error| format!("{error:#}")));
-        prepared.as_ref().map_err(|error| anyhow!("failed to prepare the tenants: {error}"))?;
+        if let Err(error) = PREPARED.get_or_init(|| testbed.prepare()) {
+            // Every step reports this error, so each borrows it as its source.
+            return Err(anyhow::Error::new(&**error).context("failed to prepare the tenants"));
+        }
+
         Ok(testbed)
     }
 
@@ -55,7 +59,10 @@ impl Testbed {
 
         self.bystander.deploy()?;
         self.admin.start_pod("web", web_pod("web"))?;
-        self.limited.start_pod("web", web_pod("web"))
+        self.limited.start_pod("web", web_pod("web"))?;
+
+        processes::record_master(&self.cluster)?;
+        processes::record_node(&self.cluster)
     }
 
     fn create_namespace(&self, name: &'static str, labels: Value) -> Result<()> {
