@@ -99,6 +99,7 @@ mod scheduled_backup;
 mod scheduler_profiles;
 mod scheduling;
 mod seaweedfs;
+mod sequence;
 mod service_accounts;
 mod short_outage;
 mod smoke;

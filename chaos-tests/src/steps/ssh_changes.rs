@@ -1,9 +1,12 @@
-//! Changes to a running cluster over SSH, and its removal. Each step deploys a master and two nodes for itself.
+//! Changes to a running cluster over SSH, and its removal. They follow each other on one master and two nodes, so
+//! each deployment also undoes the settings of the one before.
 
 use super::Step;
 use super::output_watcher::OutputWatcher;
+use super::sequence::Sequence;
 use crate::cluster::Cluster;
 use crate::lab::ssh::{DEPLOY, M1, M2, M3, MACHINES, Network, SshLab, ensure_contains};
+use crate::measurements::Measurements;
 use anyhow::{Result, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use std::time::Duration;
@@ -12,25 +15,33 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 const PULL_TIMEOUT: Duration = Duration::from_secs(60);
 
 const PLAIN_NODE: &str = "roles: [node]";
+const FIRST_VIP: &str = "192.0.2.50";
+const SECOND_VIP: &str = "192.0.2.51";
+
+type Change = fn(&SshLab) -> Result<()>;
+
+const CHANGES: &[(&str, Change)] = &[
+    ("taints", taints),
+    ("files", files),
+    ("proxy", proxy),
+    ("rollback", rollback),
+    ("vip", vip),
+    ("roles", roles),
+    ("paths", paths),
+    ("skipped", skipped),
+    ("destroy", destroy),
+];
 
 pub fn steps() -> Vec<(&'static str, Step)> {
-    vec![
-        ("changes: taints come and go, and a manual one stays", |c, _| on_new_cluster(c, taints)),
-        ("changes: files reach only the hosts that need them", |c, _| on_new_cluster(c, files)),
-        ("changes: a proxy is used, and its password stays private", |c, _| on_new_cluster(c, proxy)),
-        ("changes: settings that stop a master cause a rollback", |c, _| on_new_cluster(c, rollback)),
-        ("changes: a vip is refused, added, moved and removed", |c, _| on_new_cluster(c, vip)),
-        ("changes: a host gains and loses roles", |c, _| on_new_cluster(c, roles)),
-        ("changes: blocked paths between nodes fail the final test", |c, _| on_new_cluster(c, paths)),
-        ("changes: an unreachable host is skipped", |c, _| on_new_cluster(c, skipped)),
-        ("changes: --destroy needs a confirmation, and erases the keys", |c, _| on_new_cluster(c, destroy)),
-    ]
+    vec![("changes: one cluster takes each kind of change, and is destroyed", apply_in_turn)]
 }
 
-fn on_new_cluster(c: &Cluster, change: fn(&SshLab) -> Result<()>) -> Result<()> {
+fn apply_in_turn(c: &Cluster, _: &mut Measurements) -> Result<()> {
+    let sequence = Sequence::select(CHANGES)?;
+
     SshLab::on_network(c, Network::Layer2)?.run_test(|lab| {
         deploy_plain_file(lab)?;
-        change(lab)
+        sequence.run(|change| change(lab))
     })
 }
 
@@ -72,6 +83,7 @@ fn ensure_taint_of_m2(lab: &SshLab, key: &str, value: &str) -> Result<()> {
     lab.ensure_output(&format!(r#"kubectl get node m2 -o 'jsonpath={{.spec.taints[?(@.key=="{key}")].value}}'"#), value)
 }
 
+/// Taints come and go, and a manual one stays.
 fn taints(lab: &SshLab) -> Result<()> {
     lab.kubectl("taint node m2 manual=kept:PreferNoSchedule")?;
     write_file(lab, &tainted_node("db"), "")?;
@@ -83,6 +95,7 @@ fn taints(lab: &SshLab) -> Result<()> {
     ensure_taint_of_m2(lab, "manual", "kept")
 }
 
+/// Files reach only the hosts that need them.
 fn files(lab: &SshLab) -> Result<()> {
     const PATH: &str = "/etc/raftsman/carried";
     /// A shell would expand this, or end a quotation or a here-document in it.
@@ -95,11 +108,10 @@ fn files(lab: &SshLab) -> Result<()> {
     let carried = lab.on(M1, &format!("cat {PATH}"))?;
     ensure!(carried == CONTENT, "the file arrived as {carried:?}");
     ensure_private(lab, M1, PATH)?;
-    ensure_absent(lab, M2, PATH)?;
-
-    deploy_plain_file(lab)
+    ensure_absent(lab, M2, PATH)
 }
 
+/// A proxy is used, and its password stays private.
 fn proxy(lab: &SshLab) -> Result<()> {
     const VARIABLES: &str = "/etc/systemd/system/raftsman.service.d/deployed-proxy.env";
     const PASSWORD: &str = "hunter2";
@@ -123,6 +135,7 @@ fn proxy(lab: &SshLab) -> Result<()> {
     ensure_absent(lab, M2, VARIABLES)
 }
 
+/// Settings that stop a master cause a rollback.
 fn rollback(lab: &SshLab) -> Result<()> {
     const READ_CONFIG: &str = "cat /etc/raftsman/config.yaml";
     const UNWRITABLE_LOG: &str = "files: [{ source: audit.yaml, path: /etc/raftsman/audit.yaml, roles: [master] }]
@@ -136,28 +149,49 @@ audit: { policyFile: /etc/raftsman/audit.yaml, log: { path: /dev/null/audit.log 
     let after = lab.on(M1, READ_CONFIG)?;
     ensure!(after == before, "the configuration was\n{before}and is now\n{after}");
     ensure_absent(lab, M1, "/etc/raftsman/audit.yaml")?;
-    lab.kubectl("get nodes")?;
-
-    deploy_plain_file(lab)
+    lab.kubectl("get nodes").map(drop)
 }
 
+/// A VIP is refused, added, moved and removed.
 fn vip(lab: &SshLab) -> Result<()> {
     // The workstation's address.
     write_file(lab, PLAIN_NODE, "vip: 192.0.2.254")?;
     lab.refused(DEPLOY, &["belongs to"])?;
 
-    for address in ["192.0.2.50", "192.0.2.51"] {
-        write_file(lab, PLAIN_NODE, &format!("vip: {address}"))?;
-        lab.deploy("")?;
-        lab.kubectl(&format!("--server https://{address}:6443 get nodes"))?;
-    }
+    deploy_vip(lab, FIRST_VIP)?;
+    deploy_vip(lab, SECOND_VIP)?;
+    ensure_holders(lab, FIRST_VIP, &[])?;
 
-    let left = lab.on(M1, "ip -o address show to 192.0.2.50")?;
-    ensure!(left.is_empty(), "m1 keeps the former VIP: {left}");
+    deploy_plain_file(lab)?;
+    ensure_holders(lab, SECOND_VIP, &[])?;
+    lab.kubectl("get nodes")?;
 
-    deploy_plain_file(lab)
+    // `roles` removes this one in the same deployment that adds a master.
+    deploy_vip(lab, SECOND_VIP)
 }
 
+fn deploy_vip(lab: &SshLab, address: &str) -> Result<()> {
+    write_file(lab, PLAIN_NODE, &format!("vip: {address}"))?;
+    lab.deploy("")?;
+
+    lab.kubectl(&format!("--server https://{address}:6443 get nodes"))?;
+    ensure_holders(lab, address, &[M1])
+}
+
+/// Checks that exactly these machines have `address` on an interface.
+fn ensure_holders(lab: &SshLab, address: &str, expected: &[u8]) -> Result<()> {
+    let mut holders = Vec::new();
+    for machine in MACHINES {
+        if !lab.on(machine, &format!("ip -o address show to {address}"))?.is_empty() {
+            holders.push(machine);
+        }
+    }
+
+    ensure!(holders == expected, "{address} is on the machines {holders:?} instead of {expected:?}");
+    Ok(())
+}
+
+/// A host gains and loses roles.
 fn roles(lab: &SshLab) -> Result<()> {
     const FILES: &str = "files: [{ source: secret, path: /etc/raftsman/secret, roles: [master] }]";
     const VOLUME_FILE: &str = "/var/lib/raftsman/node/local-path/retained/data";
@@ -172,6 +206,7 @@ fn roles(lab: &SshLab) -> Result<()> {
     lab.deploy("--change-roles m2")?;
     lab.ensure_output("kubectl get node m2 --ignore-not-found", "")?;
     lab.on(M2, "ls /etc/raftsman/pki/ca.key /etc/raftsman/secret")?;
+    ensure_holders(lab, SECOND_VIP, &[])?;
 
     write_file(lab, "roles: [master, node]", FILES)?;
     lab.deploy("")?;
@@ -184,8 +219,11 @@ fn roles(lab: &SshLab) -> Result<()> {
     lab.on(M2, &format!("test -e {VOLUME_FILE}")).map(drop)
 }
 
+/// Blocked paths between nodes fail the final test.
 fn paths(lab: &SshLab) -> Result<()> {
     const DROP_VXLAN: &str = "ipproto udp dport 8472 blackhole";
+
+    deploy_plain_file(lab)?;
 
     lab.on(M3, &format!("ip rule add {DROP_VXLAN}"))?;
     lab.kubectl("wait node m1 --for=condition=PeersUnreachable --timeout=90s")?;
@@ -195,6 +233,7 @@ fn paths(lab: &SshLab) -> Result<()> {
     lab.deploy("").map(drop)
 }
 
+/// An unreachable host is skipped, and stays behind the file.
 fn skipped(lab: &SshLab) -> Result<()> {
     lab.shell("ip link set m3 down")?;
     write_file(lab, &tainted_node("web"), "")?;
@@ -207,7 +246,9 @@ fn skipped(lab: &SshLab) -> Result<()> {
     lab.wait("m3 is reachable again", CONNECT_TIMEOUT, || lab.on(M3, "true").map(drop))
 }
 
+/// `--destroy` needs a confirmation, and erases the keys.
 fn destroy(lab: &SshLab) -> Result<()> {
+    write_file(lab, PLAIN_NODE, "")?;
     lab.refused(&format!("{DEPLOY} --destroy"), &["confirm it with --yes"])?;
     lab.deploy("--destroy --yes --dry-run")?;
     lab.kubectl("get nodes")?;
