@@ -1,4 +1,4 @@
-//! Stores and masters that hang for longer than a fencing lease, on three hosts with both roles.
+//! On three hosts with both roles, first all stores and then all masters hang for longer than a fencing lease.
 //!
 //! A fenced pod on each host must keep reaching a Service by its name, which needs the agents, their witnesses, DNS and
 //! the Service rules.
@@ -30,18 +30,11 @@ const PODS: [&str; 3] = ["db-0", "db-1", "db-2"];
 const FAILURES: &str = "failed";
 
 pub fn steps() -> Vec<(&'static str, Step)> {
-    vec![
-        ("hung: pods outlast frozen disks under all stores", stores_hang),
-        ("hung: pods outlast a stop of all master processes", masters_hang),
-    ]
+    vec![("hung: pods outlast frozen disks under all stores, and then a stop of all masters", outlast_hangs)]
 }
 
-fn own_cluster(c: &Cluster) -> Cluster {
-    Cluster { name: format!("{}-all", c.name), ..c.clone() }
-}
-
-fn stores_hang(c: &Cluster, _: &mut Measurements) -> Result<()> {
-    let cluster = own_cluster(c);
+fn outlast_hangs(c: &Cluster, _: &mut Measurements) -> Result<()> {
+    let cluster = Cluster { name: format!("{}-all", c.name), ..c.clone() };
     let disks = Disks::new(&cluster.name);
     // Removes those of a run that was killed.
     disks.remove();
@@ -51,12 +44,8 @@ fn stores_hang(c: &Cluster, _: &mut Measurements) -> Result<()> {
         with_new_cluster(&cluster, UP_FLAGS, |c| {
             let workload = Workload::start(c)?;
 
-            let frozen: Vec<FrozenDisk> =
-                c.masters().into_iter().map(|host| FrozenDisk::freeze(&disks, host)).collect::<Result<_>>()?;
-            workload.check_outage()?;
-
-            drop(frozen);
-            workload.wait_for_recovery()
+            stores_hang(&workload, &disks).context("hung stores")?;
+            masters_hang(&workload).context("hung masters")
         })
     });
 
@@ -64,17 +53,28 @@ fn stores_hang(c: &Cluster, _: &mut Measurements) -> Result<()> {
     result
 }
 
-fn masters_hang(c: &Cluster, _: &mut Measurements) -> Result<()> {
-    with_new_cluster(&own_cluster(c), UP_FLAGS, |c| {
-        let workload = Workload::start(c)?;
+fn stores_hang(workload: &Workload<'_>, disks: &Disks) -> Result<()> {
+    let c = workload.c;
+    let victim = Victim::find(c, "db-0")?;
 
-        signal_masters(c, Signal::SIGSTOP)?;
-        let outage = workload.check_outage();
-        // Also after a failure, whose diagnostics need the masters.
-        outage.and(signal_masters(c, Signal::SIGCONT))?;
+    let frozen: Vec<FrozenDisk> =
+        c.masters().into_iter().map(|host| FrozenDisk::freeze(disks, host)).collect::<Result<_>>()?;
+    workload.check_outage(&victim)?;
 
-        workload.wait_for_recovery()
-    })
+    drop(frozen);
+    workload.wait_for_recovery()
+}
+
+fn masters_hang(workload: &Workload<'_>) -> Result<()> {
+    let c = workload.c;
+    let victim = Victim::find(c, "db-1")?;
+
+    signal_masters(c, Signal::SIGSTOP)?;
+    let outage = workload.check_outage(&victim);
+    // Also after a failure, whose diagnostics need the masters.
+    outage.and(signal_masters(c, Signal::SIGCONT))?;
+
+    workload.wait_for_recovery()
 }
 
 fn signal_masters(c: &Cluster, signal: Signal) -> Result<()> {
@@ -116,12 +116,22 @@ impl Drop for FrozenDisk {
     }
 }
 
+/// The pod whose container is killed during an outage. Its UID can be read only before that.
+struct Victim {
+    name: &'static str,
+    uid: String,
+}
+
+impl Victim {
+    fn find(c: &Cluster, name: &'static str) -> Result<Self> {
+        Ok(Self { name, uid: c.field(&format!("pod {name}"), ".metadata.uid")? })
+    }
+}
+
 /// The pods, which write a heartbeat for each request that succeeds.
 struct Workload<'a> {
     c: &'a Cluster,
     log: HeartbeatLog,
-    /// The pod whose container is killed during the outage.
-    victim_uid: String,
 }
 
 impl<'a> Workload<'a> {
@@ -134,7 +144,7 @@ impl<'a> Workload<'a> {
         c.k("wait --for=condition=raftsman.io/Protected pods --all --timeout=120s")?;
         wait_for_witnesses(c)?;
 
-        let workload = Self { c, log, victim_uid: c.field("pod db-0", ".metadata.uid")? };
+        let workload = Self { c, log };
         workload.wait_for_recovery()?;
         Ok(workload)
     }
@@ -153,7 +163,7 @@ impl<'a> Workload<'a> {
     }
 
     /// Checks that no request fails while the cluster accepts no write, and that a dead container is restarted.
-    fn check_outage(&self) -> Result<()> {
+    fn check_outage(&self, victim: &Victim) -> Result<()> {
         let start = uptime()?;
         ensure!(self.write().is_err(), "the cluster accepts writes");
 
@@ -162,7 +172,10 @@ impl<'a> Workload<'a> {
                 Ok(self.log.last(pod)?.at > start + OUTAGE_SECONDS)
             })?;
 
-            let gap = longest_gap(&self.log.heartbeats(pod));
+            // The restart in an earlier outage has left a gap too.
+            let heartbeats = self.log.heartbeats(pod);
+            let last_before = heartbeats.iter().rposition(|heartbeat| heartbeat.at <= start).unwrap_or(0);
+            let gap = longest_gap(&heartbeats[last_before..]);
             ensure!(gap < 10.0, "{pod} got no response for {gap} s");
         }
 
@@ -170,8 +183,8 @@ impl<'a> Workload<'a> {
         failures.retain(|failure| failure.at >= start);
         ensure!(failures.is_empty(), "requests failed in the outage that began at {start}: {failures:?}");
 
-        restart_container(self.c, &self.victim_uid)?;
-        wait_for_heartbeat(self.c, &self.log, "db-0")?;
+        restart_container(self.c, &victim.uid)?;
+        wait_for_heartbeat(self.c, &self.log, victim.name)?;
 
         ensure!(self.write().is_err(), "the outage has ended by itself");
         Ok(())

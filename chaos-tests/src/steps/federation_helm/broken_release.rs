@@ -10,20 +10,9 @@ use jiff::Timestamp;
 use std::time::Duration;
 
 const CLIENT: &str = include_str!("client.yaml");
-const SILENCES: [Duration; 3] = [Duration::from_secs(5), Duration::from_secs(15), Duration::from_secs(60)];
 const MASTER: &str = "m1";
 
-/// The releases follow each other in one federation, because a rollback must not change how the next release fails.
-pub fn while_member_is_silent(shop: &Shop<'_>) -> Result<()> {
-    start_clients(shop)?;
-
-    for silence in SILENCES {
-        release(shop, silence).with_context(|| format!("with a member that is silent for {silence:?}"))?;
-    }
-    Ok(())
-}
-
-fn start_clients(shop: &Shop<'_>) -> Result<()> {
+pub fn start_clients(shop: &Shop<'_>) -> Result<()> {
     for cluster in shop.clusters() {
         cluster.apply(CLIENT)?;
     }
@@ -36,7 +25,8 @@ fn start_clients(shop: &Shop<'_>) -> Result<()> {
     Ok(())
 }
 
-fn release(shop: &Shop<'_>, silence: Duration) -> Result<()> {
+/// Needs the clients of [`start_clients`].
+pub fn with_silent_member(shop: &Shop<'_>, silence: Duration) -> Result<()> {
     let start = Timestamp::now();
     shop.faulty.host("cut", MASTER)?;
 

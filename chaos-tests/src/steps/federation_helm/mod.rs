@@ -1,29 +1,43 @@
-//! Helm releases on three clusters. Each step has a federation of its own, and needs `helm` on the PATH.
+//! Helm releases on three clusters. The actions follow each other in one federation, under constant requests. The step
+//! needs `helm` on the PATH.
 
 mod broken_release;
 mod shop;
 
 use super::federation_placement::{TEMPLATES, on_hub};
+use super::sequence::Sequence;
 use super::{BUSYBOX, Step};
 use anyhow::{Result, ensure};
 use shop::{Shop, with_shop};
+use std::time::Duration;
 
 const BROKEN_IMAGE: &str = "raftsman.local/missing:1";
 /// A member's copy of the chart's Deployment.
 const COPY: &str = "deployment -n shop web";
 const IMAGE_PATH: &str = ".spec.template.spec.containers[0].image";
 
+type Action = fn(&Shop<'_>) -> Result<()>;
+
+/// A rollback must not change how the next release fails, or what an undo returns to.
+const ACTIONS: &[(&str, Action)] = &[
+    ("unknown-cluster", unknown_cluster),
+    ("release-5", |shop| broken_release::with_silent_member(shop, Duration::from_secs(5))),
+    ("release-15", |shop| broken_release::with_silent_member(shop, Duration::from_secs(15))),
+    ("release-60", |shop| broken_release::with_silent_member(shop, Duration::from_secs(60))),
+    ("undo", undo),
+    ("drift", drift),
+    ("nodes", lost_nodes),
+];
+
 pub fn steps() -> Vec<(&'static str, Step)> {
-    vec![
-        ("helm: broken releases are rolled back under load, while a member is silent", |c, _| {
-            with_shop(c, broken_release::while_member_is_silent)
-        }),
-        ("helm: rollout undo reaches every cluster", |c, _| with_shop(c, undo)),
-        ("helm: drift is reverted or reported, and an unknown cluster gives a warning", |c, _| {
-            with_shop(c, |shop| drift(shop).and_then(|()| unknown_cluster(shop)))
-        }),
-        ("helm: a member without nodes is unhealthy", |c, _| with_shop(c, lost_nodes)),
-    ]
+    vec![("helm: broken releases, an undo, drift and lost nodes, under load", |c, _| with_shop(c, run_actions))]
+}
+
+fn run_actions(shop: &Shop<'_>) -> Result<()> {
+    let sequence = Sequence::select(ACTIONS)?;
+    broken_release::start_clients(shop)?;
+
+    sequence.run(|action| action(shop))
 }
 
 fn undo(shop: &Shop<'_>) -> Result<()> {

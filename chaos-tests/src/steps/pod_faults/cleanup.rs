@@ -66,7 +66,10 @@ pub fn without_renewals(target: &Target<'_>) -> Result<()> {
     drop(command);
     target.cluster.host("start", MASTER)?;
     target.wait("the new master accepts a fault", || target.start(&PAUSE).map(|()| true))?;
-    target.wait_for_state("the target is paused", ProcessState::Stopped)
+    target.wait_for_state("the target is paused", ProcessState::Stopped)?;
+
+    target.stop()?;
+    target.wait_for_state("the new master stops the fault", ProcessState::Sleeping)
 }
 
 pub fn after_agent_death(target: &Target<'_>) -> Result<()> {

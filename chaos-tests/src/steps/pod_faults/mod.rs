@@ -1,4 +1,6 @@
-//! The effect and the end of each fault that `raftsman chaos` injects into a pod. Each step has a cluster of its own.
+//! The effect and the end of each fault that `raftsman chaos` injects into a pod.
+//!
+//! All faults hit one pod in turn, so one that leaves something behind fails a later one.
 
 mod cleanup;
 mod effects;
@@ -6,22 +8,38 @@ mod refusals;
 mod target;
 
 use super::Step;
-use target::with_target;
+use super::sequence::Sequence;
+use crate::cluster::Cluster;
+use crate::measurements::Measurements;
+use anyhow::Result;
+use target::{Target, with_target};
+
+type Action = fn(&Target<'_>) -> Result<()>;
+
+const ACTIONS: &[(&str, Action)] = &[
+    ("refusals", refusals::by_request),
+    ("network", effects::on_network),
+    ("processes", effects::on_processes),
+    ("volumes", effects::on_volumes),
+    ("renewals", cleanup::without_renewals),
+    ("agent", cleanup::after_agent_death),
+    ("explore", cleanup::after_interrupted_search),
+    ("disabled", refusals::by_node_setting),
+    // Resets the node, so it comes last.
+    ("removal", cleanup::of_disks),
+];
 
 pub fn steps() -> Vec<(&'static str, Step)> {
-    vec![
-        ("pod faults: bad requests, namespace admins and tenants are refused", |c, _| {
-            with_target(c, refusals::by_request)
-        }),
-        ("pod faults: a node can be set to allow none", |c, _| with_target(c, refusals::by_node_setting)),
-        ("pod faults: network delay, bandwidth, loss, partition and DNS", |c, _| with_target(c, effects::on_network)),
-        ("pod faults: processes are paused, pressed and killed", |c, _| with_target(c, effects::on_processes)),
-        ("pod faults: volumes lose power, slow down, fill up and fail", |c, _| with_target(c, effects::on_volumes)),
-        ("pod faults: they end with the command, and with the masters", |c, _| {
-            with_target(c, cleanup::without_renewals)
-        }),
-        ("pod faults: they end with the agent, or by the next one", |c, _| with_target(c, cleanup::after_agent_death)),
-        ("pod faults: an interrupted explore ends its fault", |c, _| with_target(c, cleanup::after_interrupted_search)),
-        ("pod faults: deletion and reset free the fault disks", |c, _| with_target(c, cleanup::of_disks)),
-    ]
+    vec![("pod faults: each takes effect, ends, and leaves nothing behind", inject_in_turn)]
+}
+
+fn inject_in_turn(c: &Cluster, _: &mut Measurements) -> Result<()> {
+    let sequence = Sequence::select(ACTIONS)?;
+
+    with_target(c, |target| {
+        sequence.run(|action| {
+            target.follow_restart()?;
+            action(target)
+        })
+    })
 }

@@ -1,4 +1,4 @@
-//! The pod that gets the faults, and what the steps observe of it.
+//! The pod that gets the faults, and what the actions observe of it.
 
 use crate::api_read;
 use crate::cluster::Cluster;
@@ -21,7 +21,7 @@ pub const PAUSE: PodFault = PodFault::ContainerPause { container: None };
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
-/// Longer than any step, so that an expiry cannot pass for the end that the step expects.
+/// Longer than any action, so that an expiry cannot pass for the end that the action expects.
 const FAULT_DURATION: Duration = Duration::from_secs(600);
 const FAULT_ID: &str = "test";
 const PORT: u16 = 8080;
@@ -31,8 +31,8 @@ pub struct Target<'a> {
     pub cluster: &'a Cluster,
     pub uid: String,
     pub peer_address: IpAddr,
-    /// The init process of the container's first run.
-    first_process: u32,
+    /// The init process that the container had when the current action began.
+    process: u32,
 }
 
 /// The process that applies a fault to the target's container.
@@ -50,10 +50,10 @@ pub enum ProcessState {
 }
 
 /// Runs `test` on a new cluster of one master and one node.
-pub fn with_target(c: &Cluster, test: fn(&Target<'_>) -> Result<()>) -> Result<()> {
+pub fn with_target(c: &Cluster, test: impl FnOnce(&mut Target<'_>) -> Result<()>) -> Result<()> {
     let cluster = Cluster { name: format!("{}-pod", c.name), ..c.clone() };
 
-    with_new_cluster(&cluster, "--masters 1 --nodes 1", |c| test(&Target::create(c)?))
+    with_new_cluster(&cluster, "--masters 1 --nodes 1", |c| test(&mut Target::create(c)?))
 }
 
 /// A web server with `volume`, which is named `data`, on a fault disk.
@@ -85,7 +85,15 @@ impl<'a> Target<'a> {
 
         let uid = c.field("pod target", ".metadata.uid")?;
         let peer_address = c.field("pod peer", ".status.podIP")?.parse()?;
-        Ok(Self { cluster: c, first_process: init_pid(&uid)?, uid, peer_address })
+        Ok(Self { cluster: c, process: init_pid(&uid)?, uid, peer_address })
+    }
+
+    /// Waits until the container runs, and observes its current process from now on. Some faults restart it.
+    pub fn follow_restart(&mut self) -> Result<()> {
+        self.wait("the target runs", || self.succeeds("true"))?;
+
+        self.process = init_pid(&self.uid)?;
+        Ok(())
     }
 
     pub fn wait(&self, description: &str, condition: impl FnMut() -> Result<bool>) -> Result<()> {
@@ -141,10 +149,10 @@ impl<'a> Target<'a> {
     }
 
     /// Reads the state on this machine, so it needs neither the agent nor the master. A restart of the container does
-    /// not pass for the end of a pause, because the process must be the first one.
+    /// not pass for the end of a pause, because the process must be the same one.
     pub fn is_in_state(&self, state: ProcessState) -> Result<bool> {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.first_process))
-            .context("the container has ended")?;
+        let status =
+            std::fs::read_to_string(format!("/proc/{}/status", self.process)).context("the container has ended")?;
 
         Ok(status.contains(match state {
             ProcessState::Stopped => "State:\tT",
