@@ -55,7 +55,7 @@ case $lane in
 quick) exec scripts/quick.sh "$@" ;;
 blocks) exec scripts/test/blocks.sh "$@" ;;
 endurance) exec scripts/chaos.sh --endurance "${1:-120}" "${@:2}" ;;
-vm | arm64) exec "chaos-tests/$lane/run.sh" "$@" ;;
+vm | arm64) exec chaos-tests/vm/run.sh "$lane" "$@" ;;
 container) exec scripts/container_test.sh "$@" ;;
 cargo-install) exec scripts/cargo_install_test.sh "$@" ;;
 esac

@@ -1,9 +1,12 @@
-# Loads the suite's library.
+# Loads the library of the lane vm.
 # shellcheck shell=bash
+lane=vm
 # shellcheck source=chaos-tests/vm/lib/common.sh
 . "$(dirname "${BASH_SOURCE[0]}")/common.sh"
 # shellcheck source=scripts/packages.sh
 . "$repo/scripts/packages.sh"
+# shellcheck source=chaos-tests/vm/lib/qemu.sh
+. "$suite/lib/qemu.sh"
 # shellcheck source=chaos-tests/vm/lib/image.sh
 . "$suite/lib/image.sh"
 # shellcheck source=chaos-tests/vm/lib/machine.sh

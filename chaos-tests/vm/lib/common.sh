@@ -1,5 +1,5 @@
-# Paths, addresses, assertions and waiting. Every other file of the suite expects these.
-# shellcheck shell=bash disable=SC2034
+# Paths, addresses, assertions and waiting. Every other file of the suite expects these. Requires `lane`: vm or arm64.
+# shellcheck shell=bash disable=SC2034,SC2154
 set -euo pipefail
 shopt -s inherit_errexit
 
@@ -7,7 +7,7 @@ suite=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 repo=$(cd "$suite/../.." && pwd)
 cache=${RAFTSMAN_VM_CACHE:-$HOME/.cache/raftsman/vm}
 # Everything that belongs to one VM. It is also the working directory of the steps.
-state=$cache/vm-state
+state=$cache/$lane-state
 images=${RAFTSMAN_IMAGES:-$HOME/.cache/raftsman/images}
 lan_name=raftsman-vm
 router=192.0.2.254

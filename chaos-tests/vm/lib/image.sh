@@ -1,7 +1,8 @@
-# Builds the guest's disk: Debian with systemd, its own kernel, and the network and firewall managers that servers run.
+# The guests' packages, root file systems and disks.
 # shellcheck shell=bash disable=SC2154
 
 debian_release=trixie
+# The lane vm: Debian with systemd, its own kernel, and the network and firewall managers that servers run.
 guest_packages=(
   linux-image-cloud-amd64 tiny-initramfs kmod e2fsprogs
   systemd systemd-sysv systemd-resolved udev dbus libpam-systemd linux-sysctl-defaults apparmor
@@ -10,13 +11,9 @@ guest_packages=(
   iptables selinux-policy-default policycoreutils
   rpm podman crun netavark aardvark-dns
 )
-tools=$cache/tools
-rootfs=$cache/vm-rootfs
-
-unpack_tools() { unpack_packages "$tools" qemu-system-x86 mmdebstrap dnsmasq-base; }
-
-# with_tools COMMAND...: runs a command that may be among the unpacked tools.
-with_tools() { PATH=$tools/usr/bin:$tools/usr/sbin:$PATH LD_LIBRARY_PATH=$tools/usr/lib/x86_64-linux-gnu "$@"; }
+# The lane arm64: the kernel depends on an initramfs generator, and this is the smallest.
+arm64_guest_packages=(linux-image-cloud-arm64 tiny-initramfs kmod bash busybox)
+rootfs=$cache/$lane-rootfs
 
 debian_mirror() {
   # shellcheck disable=SC2016
@@ -77,10 +74,24 @@ configure_rootfs() {
   sed -i '/user = admin/d; /pam_systemd/i session [success=1 default=ignore] pam_succeed_if.so quiet user = admin' "$etc/pam.d/common-session"
 }
 
-create_disk() {
-  configure_rootfs
-  mke2fs -q -t ext4 -d "$rootfs" "$state/disk.img" 12G >/dev/null
+# create_arm64_root DIR: Bash, BusyBox and this suite. The packages are only unpacked, because their maintainer scripts would need
+# an emulator that is registered with this machine's kernel. Requires scripts/cross.sh.
+create_arm64_root() {
+  local root=$1
+  unpack_arm64_packages "$rootfs" "${arm64_guest_packages[@]}"
+  cp -a "$rootfs" "$root"
+  depmod --basedir "$root" "$(ls "$root/lib/modules")"
+
+  mkdir -p "$root"/{dev,proc,sys,run,tmp,var/lib/raftsman}
+  echo 'root:x:0:0::/root:/bin/bash' >"$root/etc/passwd"
+  echo '127.0.0.1 localhost' >"$root/etc/hosts"
+  touch "$root/etc/resolv.conf"
+
+  (cd "$repo" && cp -r --parents chaos-tests/vm "$root")
 }
+
+# create_disk DIR
+create_disk() { mke2fs -q -t ext4 -d "$1" "$state/disk.img" 12G >/dev/null; }
 
 # on_disk COMMAND: runs a shell command in the file system of a VM that is off. That is much faster than an emulated CPU.
 on_disk() {

@@ -1,4 +1,4 @@
-# The virtual machine and its LAN: a bridge in a network namespace that has no other link.
+# The machine of the lane vm, and its LAN: a bridge in a network namespace that has no other link.
 # shellcheck shell=bash disable=SC2154
 
 on_lan() { nsenter --net="/run/netns/$lan_name" "$@"; }
@@ -72,33 +72,7 @@ close_ssh_connections() {
   done
 }
 
-has_kvm() { [ -w /dev/kvm ] && grep -Eqw 'vmx|svm' /proc/cpuinfo; }
-
-# The kernel has NVMe and ext4 built in, so it needs no initramfs. A power cut kills only QEMU, so this machine's page cache can
-# stand in for the disk: cache=unsafe.
-power_on() {
-  local cpu=(-accel kvm -cpu host -smp 2) kernel='root=/dev/nvme0n1 rootwait ro console=ttyS0 loglevel=4'
-  local modules=$tools/usr/lib/x86_64-linux-gnu/qemu
-  if ! has_kvm; then
-    cpu=(-accel 'tcg,tb-size=1024' -cpu Westmere -smp 1)
-    # Each instruction takes 4 ns on the guest's clock, however long it takes to emulate.
-    [ -z "${RAFTSMAN_VM_SLOW_CLOCK:-}" ] || cpu+=(-icount shift=2)
-    # Hardening is expensive to emulate: with random addresses, QEMU translates each process's code anew.
-    kernel+=' norandmaps mitigations=off init_on_alloc=0 randomize_kstack_offset=off cryptomgr.notests no_timer_check'
-    # A later argument cannot undo audit=0, which would hide SELinux's denials.
-    [ -n "${kernel_arguments:-}" ] || kernel+=' lsm=apparmor audit=0'
-  fi
-  kernel+=" ${kernel_arguments:-}"
-  # If another QEMU is installed, the modules and firmware that both share were not unpacked.
-  [ -d "$modules" ] || modules=${modules#"$tools"}
-  QEMU_MODULE_DIR=$modules with_tools qemu-system-x86_64 \
-    -L "$tools/usr/share/qemu" -L "$tools/usr/share/seabios" -L /usr/share/qemu -L /usr/share/seabios \
-    -machine q35,sata=off,smbus=off "${cpu[@]}" -m 3072 \
-    -nodefaults -display none -daemonize -pidfile "$state/qemu.pid" \
-    -chardev "file,id=console,path=$state/console.log,append=on" -serial chardev:console -kernel "$rootfs/vmlinuz" -append "$kernel" \
-    -drive "file=$state/disk.img,format=raw,if=none,id=disk,cache=unsafe" -device nvme,drive=disk,serial=1 -device virtio-rng-pci \
-    -netdev tap,id=lan,ifname=tap0,script=no,downscript=no -device "virtio-net-pci,netdev=lan,mac=$guest_mac,romfile="
-}
+power_on() { start_qemu amd64 ${kernel_arguments:+"$kernel_arguments"}; }
 
 power_cut() {
   kill_daemon qemu

@@ -1,10 +1,9 @@
-# What the amd64 side and the guest share.
-# shellcheck shell=bash disable=SC2034
+# The library of the lane arm64. The guest loads it too, and has only Bash and BusyBox.
+# shellcheck shell=bash
+lane=arm64
+# shellcheck source=chaos-tests/vm/lib/common.sh
+. "$(dirname "${BASH_SOURCE[0]}")/common.sh"
 
-# shellcheck source=../vm/lib/common.sh
-. "$(dirname "${BASH_SOURCE[0]}")/../vm/lib/common.sh"
-
-manifests=$repo/chaos-tests/arm64/manifests
 cluster=armtest
 cluster_dir=/var/lib/raftsman/$cluster
 export KUBECONFIG=$cluster_dir/admin.kubeconfig
@@ -16,4 +15,11 @@ remove_cluster() { raftsman down --name $cluster; }
 stored_objects() {
   raftsman get configmaps,secrets,services --namespace stored --output \
     'jsonpath={range .items[*]}{.metadata.name} {.metadata.uid} {.data} {.binaryData} {.spec}{"\n"}{end}'
+}
+
+expect_objects_from_amd64() {
+  stored_objects | diff /amd64/objects - || fail "the objects differ from those that amd64 stored"
+
+  raftsman delete configmap logged --namespace stored
+  expect_no_match "the objects after a deletion" "$(stored_objects)" '^logged '
 }

@@ -1,5 +1,5 @@
 #!/bin/bash
-# The guest's PID 1: runs the steps that its arguments name until one fails, and powers off.
+# The arm64 guest's PID 1: runs the steps that its arguments name until one fails, and powers off.
 set -euo pipefail
 export PATH=/usr/sbin:/usr/bin HOME=/root
 
@@ -21,13 +21,16 @@ until stty -F /dev/hvc0 >/dev/null 2>&1; do sleep 0.1; done
 exec </dev/null >/dev/hvc0 2>&1
 stty -F /dev/hvc0 -onlcr
 
-for step in "$@"; do
-  echo "RUN  $step"
+# shellcheck source=../lib/arm64.sh
+. "${0%/*}/../lib/arm64.sh"
+# shellcheck source=../lib/runner.sh
+. "$suite/lib/runner.sh"
 
-  # Through a pipe, because raftsman would animate its progress on a terminal.
-  if ! "${0%/*}/step.sh" "$step" 2>&1 | cat; then
-    echo "FAIL $step"
-    break
-  fi
-  echo "PASS $step"
-done
+# Through a pipe, because raftsman would animate its progress on a terminal.
+run_script() { bash "$1" 2>&1 | cat; }
+
+prepare_step() { :; }
+execute_step() { run_script "$suite/steps/arm64/$1.sh"; }
+
+# A failed step ends only the subshell.
+(run_steps "$@") || run_script "$suite/guest/report.sh"

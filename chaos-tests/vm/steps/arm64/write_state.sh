@@ -1,9 +1,8 @@
 #!/usr/bin/env bash
 # write_state.sh BINARY OUTDIR: runs a cluster, and saves its data directory, a backup and the objects that both must contain.
-set -euo pipefail
-
-# shellcheck source=common.sh
-. "$(dirname "${BASH_SOURCE[0]}")/common.sh"
+# Unlike the other steps, it runs on amd64, before the guest boots.
+# shellcheck source=../../lib/arm64.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../../lib/arm64.sh"
 
 binary=$(realpath "$1")
 out=$2
@@ -17,7 +16,7 @@ export RAFTSMAN_IMAGES=$out/no-images
 mkdir -p "$RAFTSMAN_IMAGES"
 
 start_cluster --masters 1 --nodes 1 --no-sample >/dev/null
-raftsman apply -f "$manifests/stored.yaml"
+raftsman apply -f "$suite/manifests/stored.yaml"
 
 # A clean shutdown flushes these objects to a RocksDB table.
 raftsman host stop m1 --name $cluster
@@ -25,7 +24,7 @@ raftsman host stop m1 --name $cluster
 start_cluster >/dev/null
 
 # The master is killed after this write, so the guest must replay it from the Raft log.
-raftsman apply -f "$manifests/logged.yaml"
+raftsman apply -f "$suite/manifests/logged.yaml"
 stored_objects >"$out/objects"
 expect_match "the objects on amd64" "$(cat "$out/objects")" '^logged .*"source":"raft-log"'
 
