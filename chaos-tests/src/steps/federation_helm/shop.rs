@@ -48,8 +48,7 @@ impl<'a> Shop<'a> {
         hub.apply(&PLACEMENT.replace("FIRST_CLUSTER", &first.name))?;
         shop.helm(&format!("install web {} --wait --timeout 120s", shop.chart()))?.ok().context("helm install")?;
 
-        // If the hub places the Deployment before Helm has created its autoscaler, one cluster gets the only replica.
-        // The others have just joined, so they get theirs only after the policy's `returnSeconds`.
+        // The hub may place the Deployment before Helm has created its autoscaler, and then divides the replicas again.
         wait_for_replicas("deployment/web", &shop.clusters(), 1)?;
 
         shop.wait_for_policy("Ready")?;
