@@ -75,8 +75,10 @@ pub fn check_probe(
     limits: &Limits,
 ) -> Vec<CheckResult> {
     // In a short run, the default percentage would forbid the outage that the user allows.
-    let allows_outages = limits.outage.is_some() && limits.answered.is_none();
-    let allowed = if allows_outages { evidence.longest_of_each_fault(outages) } else { Vec::new() };
+    let allowed = match (limits.outage, limits.answered) {
+        (Some(limit), None) => allowed_outages(outages, evidence, limit),
+        _ => Vec::new(),
+    };
     let mut checks = vec![check_availability(name, requests, &allowed, limits.answered_percent())];
 
     if let Some(limit) = limits.outage {
@@ -95,6 +97,36 @@ pub fn check_probe(
     checks
 }
 
+/// For each fault, the outages of the worst period in its window that no later fault has claimed.
+fn allowed_outages<'a>(outages: &'a [Outage], evidence: &Evidence, limit: Time) -> Vec<&'a Outage> {
+    let mut claimed: Vec<&Outage> = Vec::new();
+
+    for fault in evidence.faults.iter().rev().filter(|fault| fault.span.skipped.is_none()) {
+        let from = fault.span.started.as_secs_f64();
+        let until = evidence.window_end(fault).as_secs_f64();
+        let within = outages.iter().filter(|outage| from <= outage.end_seconds() && outage.start_seconds <= until);
+        let unclaimed: Vec<&Outage> = within.filter(|outage| !claimed.contains(outage)).collect();
+
+        claimed.extend(worst_period(&unclaimed, limit));
+    }
+    claimed
+}
+
+/// The consecutive outages with the most downtime that together span at most `limit`, or else a single longer one.
+///
+/// While one of several replicas is down, a few requests in a row may reach the others and split the outage. If only one
+/// part were allowed, an application would fail by chance, and would pass if it had responded to none of those requests.
+fn worst_period<'a>(outages: &[&'a Outage], limit: Time) -> Vec<&'a Outage> {
+    let periods = outages.iter().enumerate().map(|(index, first)| {
+        let end = first.start_seconds + limit.0.as_secs_f64();
+        let later = outages[index + 1..].iter().take_while(|outage| outage.end_seconds() <= end).count();
+        &outages[index..=index + later]
+    });
+
+    let downtime = |period: &[&Outage]| period.iter().map(|outage| outage.seconds).sum::<f64>();
+    periods.max_by(|a, b| downtime(a).total_cmp(&downtime(b))).unwrap_or_default().to_vec()
+}
+
 fn check_time(name: String, measurement: &str, seconds: f64, limit: Time) -> CheckResult {
     let allowed = limit.0.as_secs_f64();
     let summary = format!("{measurement} {seconds:.3} s; at most {allowed} s allowed");
@@ -107,7 +139,7 @@ fn check_availability(name: &str, requests: &[Request], allowed: &[&Outage], per
     let succeeded = requests.iter().filter(is_counted).filter(|request| request.error.is_none()).count();
 
     let availability = 100.0 * succeeded as f64 / counted.max(1) as f64;
-    let scope = if allowed.is_empty() { "" } else { " outside one outage for each fault" };
+    let scope = if allowed.is_empty() { "" } else { " outside the outage allowed for each fault" };
     let summary =
         format!("{succeeded} of {counted} requests{scope}, {availability:.2} %; at least {percent} % required");
     let outcome = if availability >= percent { Ok(summary) } else { Err(summary) };
@@ -207,6 +239,8 @@ mod tests {
         };
 
         assert!(is_available(|second| (2..9).contains(&second)));
+        assert!(is_available(|second| matches!(second, 2 | 3 | 6 | 9)), "another replica responds in between");
+        assert!(!is_available(|second| matches!(second, 2 | 3 | 6 | 10)), "the failures span more than the limit");
         assert!(!is_available(|second| second % 4 == 1), "a quarter of the requests fail");
         assert!(!is_available(|second| second == 35), "no fault explains it");
     }

@@ -88,24 +88,8 @@ impl Evidence {
         periods.into_iter().map(|(first, last)| self.explain(first, last, first_response(last))).collect()
     }
 
-    /// For each fault, the longest outage in its window that no later fault has claimed.
-    pub fn longest_of_each_fault<'a>(&self, outages: &'a [Outage]) -> Vec<&'a Outage> {
-        let mut claimed: Vec<&Outage> = Vec::new();
-
-        for fault in self.faults.iter().rev().filter(|fault| fault.span.skipped.is_none()) {
-            let from = fault.span.started.as_secs_f64();
-            let until = self.window_end(fault).as_secs_f64();
-            let within = outages.iter().filter(|outage| from <= outage.end_seconds() && outage.start_seconds <= until);
-
-            let longest =
-                within.filter(|outage| !claimed.contains(outage)).max_by(|a, b| a.seconds.total_cmp(&b.seconds));
-            claimed.extend(longest);
-        }
-        claimed
-    }
-
     /// The last moment at which a fault can begin an outage: shortly after it has ended and its pods are ready again.
-    fn window_end(&self, fault: &InjectedFault) -> Duration {
+    pub fn window_end(&self, fault: &InjectedFault) -> Duration {
         let recoveries = fault.pods.iter().filter_map(|pod| self.milestones(pod, fault.span.started));
 
         // A pod that went down much later was hit by something else.

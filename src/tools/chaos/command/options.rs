@@ -78,7 +78,7 @@ pub struct TestOptions {
     #[arg(long, value_name = "KIND/NAME")]
     from: Option<Reference>,
     /// Minimum percentage of each probe's requests that must succeed [default: 99; with --max-outage, of those outside
-    /// one outage for each fault]
+    /// one period of that length for each fault]
     #[arg(long, value_name = "PERCENT", value_parser = percent)]
     answered: Option<f64>,
     /// Longest outage allowed
