@@ -9,7 +9,7 @@ use super::maintenance;
 use super::options::ExploreOptions;
 use super::progress::say;
 use super::results::{Results, check_files, check_writable};
-use super::scenario::Scenario;
+use super::scenario::{Limits, Scenario};
 use super::search::{Search, reductions};
 use super::session::{Session, dry_run};
 use super::step::Step;
@@ -27,7 +27,6 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 const DEFAULT_LASTING: Duration = Duration::from_secs(12);
-/// A fault must outlast the allowed outage, or an application that merely waits for its end would pass.
 const OUTAGE_MARGIN: Duration = Duration::from_secs(4);
 
 pub(super) async fn run(flags: &ClusterFlags, options: &ExploreOptions) -> anyhow::Result<ExitCode> {
@@ -46,8 +45,7 @@ pub(super) async fn run(flags: &ClusterFlags, options: &ExploreOptions) -> anyho
         bystanders::confirm(&testbed, &scenario, &Step::one_of_each(&kinds)).await?;
     }
 
-    let allowed_outage = scenario.limits.outage.unwrap_or_default().0;
-    let lasting = options.lasting.unwrap_or(DEFAULT_LASTING.max(allowed_outage + OUTAGE_MARGIN));
+    let lasting = options.lasting.unwrap_or(default_lasting(&scenario.limits));
     let session = Session::start(testbed, scenario, &kinds).await?;
     let search =
         Search::new(&kinds, &session.targets, lasting).with_dependencies(session.dependencies.iter().flatten());
@@ -99,6 +97,14 @@ fn check_options(options: &ExploreOptions) -> anyhow::Result<()> {
 
     ensure!(options.lasting != Some(Duration::ZERO), "--lasting: must be longer than 0s");
     Ok(())
+}
+
+/// A fault must outlast the allowed outage, or an application that merely waits for its end would pass. A request that
+/// hangs fails only if it also times out before that end.
+fn default_lasting(limits: &Limits) -> Duration {
+    let allowed_outage = limits.outage.unwrap_or_default().0;
+
+    DEFAULT_LASTING.max(allowed_outage + limits.request_timeout() + OUTAGE_MARGIN)
 }
 
 /// The faults of pods and nodes. Those that can destroy data must be requested outside a local cluster.
@@ -295,5 +301,20 @@ impl Explorer<'_> {
             checks.push(CheckResult { name: "every fault was tried".to_owned(), outcome });
         }
         checks
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::step::Time;
+    use super::*;
+
+    #[test]
+    fn a_fault_outlasts_the_allowed_outage_and_a_request_that_hangs() {
+        let seconds = |count| Some(Time(Duration::from_secs(count)));
+        let limits = Limits { outage: seconds(7), timeout: seconds(6), ..Limits::default() };
+
+        assert_eq!(default_lasting(&limits), Duration::from_secs(17));
+        assert_eq!(default_lasting(&Limits::default()), DEFAULT_LASTING);
     }
 }

@@ -34,7 +34,7 @@ pub struct ExploreOptions {
     /// Time after which no new trial starts; shrinking may take longer
     #[arg(long = "for", value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
     pub budget: Duration,
-    /// Duration of each fault [default: 12s, or 4s more than the longest outage allowed]
+    /// Duration of each fault [default: 12s, or 4s more than the longest outage allowed plus the probe timeout]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub lasting: Option<Duration>,
     /// Where to write the smallest scenario that fails
