@@ -1,36 +1,20 @@
 #!/usr/bin/env bash
 # Stage "explore": `raftsman chaos explore` finds planted weaknesses, and passes the repaired applications. The arguments select
 # applications (fsync) or versions (fsync-weak). Scenarios and reports stay in EXPLORE_REPORTS. Runs in parallel need different
-# names in EXPLORE_CLUSTER.
+# names in EXPLORE_CLUSTER, such as explore1 and explore2.
 set -euo pipefail
 
 # shellcheck source=cluster.sh
 . scripts/test/cluster.sh
 
-# Debian's Python, for its YAML module.
-main=(/usr/bin/python3 -B -u chaos-tests/explore/main.py)
-cases=$("${main[@]}" list "$@")
-reports=${EXPLORE_REPORTS:-$HOME/.cache/raftsman/explore}
+export EXPLORE_REPORTS=${EXPLORE_REPORTS:-$HOME/.cache/raftsman/explore}
 cluster=${EXPLORE_CLUSTER:-explore}
 
 # /usr/bin/psql is a Perl wrapper, which is slow to start.
 for directory in /usr/lib/postgresql/*/bin; do PATH=$directory:$PATH; done
 
-masters=1
-if [[ $cases == *sample* ]]; then masters=3; fi
-
-# The Python image is a default image, which is unpacked on first use.
-images=()
-for image in etcd postgres redis; do
-  if [[ ${cases/sample/etcd} == *$image* ]]; then images+=(--image "$RAFTSMAN_IMAGES/$image.tar"); fi
-done
-
+# Each step creates this cluster for itself.
 use_clusters "$cluster"
-"$RAFTSMAN" up --name "$cluster" --masters $masters --nodes 3 --no-sample "${images[@]}"
-
-export KUBECONFIG=$STAGE_DIR/kubeconfig
-cp "/var/lib/raftsman/$cluster/admin.kubeconfig" "$KUBECONFIG"
-kubectl config set-context --current --namespace app
-
-for name in $cases; do check "$name" "${main[@]}" run "$name" "$reports/$name"; done
-echo "reports: $reports"
+step_words=("$@")
+run_lanes "$cluster" explore
+echo "reports: $EXPLORE_REPORTS"

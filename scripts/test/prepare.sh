@@ -68,7 +68,7 @@ install_tools() {
   if selected networks deploy; then packages+=(socat); fi
   if selected differential-api differential-controllers differential-pods; then packages+=(openssl python3); fi
   if selected differential-{api,controllers,pods,gateway}; then packages+=(python3-yaml); fi
-  if selected explore; then packages+=(etcd-client postgresql-client python3-yaml); fi
+  if selected explore; then packages+=(etcd-client postgresql-client); fi
   if selected packages; then packages+=(binutils dpkg-dev rpm); fi
   if selected lints; then
     packages+=(git shellcheck python3-venv python3-yaml systemd)

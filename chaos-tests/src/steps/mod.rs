@@ -30,6 +30,7 @@ mod dra_driver;
 mod dual_stack;
 mod ecosystem;
 mod expired;
+mod explore;
 mod failover;
 mod federation;
 mod federation_chaos;
@@ -186,6 +187,8 @@ pub enum Lane {
     Tenants,
     /// The effect and the end of each fault that `raftsman chaos` injects into a pod.
     PodFaults,
+    /// `raftsman chaos explore` on applications with planted weaknesses. It takes over an hour on an idle machine.
+    Explore,
     /// Helm releases on three clusters under constant requests. It needs Helm.
     Helm,
     /// Stores and masters that hang for longer than a fencing lease.
@@ -208,6 +211,7 @@ impl Lane {
                 | Self::Volumes
                 | Self::Tenants
                 | Self::PodFaults
+                | Self::Explore
                 | Self::Helm
                 | Self::Hung
                 | Self::Networks
@@ -242,6 +246,7 @@ impl Lane {
             Self::Volumes => replicated::steps(),
             Self::Tenants => tenants::steps(),
             Self::PodFaults => pod_faults::steps(),
+            Self::Explore => explore::steps(),
             Self::Helm => federation_helm::steps(),
             Self::Hung => hung_masters::steps(),
             Self::Networks => networks::steps(),

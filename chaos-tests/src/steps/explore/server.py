@@ -14,6 +14,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 PORT = 8080
+BACKEND_REPLICAS = 2
 OPTIONS = sys.argv[2:]
 Route = Callable[[str], str]
 
@@ -74,7 +75,8 @@ def proxy() -> Route:
     addresses: list[str] = []
 
     def resolve() -> None:
-        while not addresses or "refresh" in OPTIONS:
+        # If it stopped at the first address, the order in which the backends start would decide which fault breaks it.
+        while len(addresses) < BACKEND_REPLICAS or "refresh" in OPTIONS:
             with suppress(OSError):
                 addresses[:] = socket.gethostbyname_ex("backend")[2]
             time.sleep(1)
@@ -106,7 +108,11 @@ def primary() -> Route:
         if "synchronous" in OPTIONS:
             fetch(replica, path, 1)
         else:
-            backlog.put(path)
+            # Semi-synchronous. If it never waited, the loss of its node alone would lose a write, but too rarely for a replay.
+            try:
+                fetch(replica, path, 0.5)
+            except (OSError, HTTPException):
+                backlog.put(path)
         entries.append(path)
         return "stored"
 

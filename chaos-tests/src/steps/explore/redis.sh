@@ -18,6 +18,8 @@ if [ ! -s "$config" ]; then
     if [ "$1" = sentinel ]; then
       printf 'sentinel %s\n' "monitor main $REDIS_0_SERVICE_HOST 6379 2" "announce-ip $address" \
         'down-after-milliseconds main 2000' 'failover-timeout main 5000'
+      # Sentinel looks for new replicas only every ten seconds, and the first fault may come sooner.
+      printf 'sentinel known-replica main %s 6379\n' "$REDIS_1_SERVICE_HOST" "$REDIS_2_SERVICE_HOST"
     else
       printf '%s\n' 'appendonly yes' "replica-announce-ip $address"
       [ "$address" = "$REDIS_0_SERVICE_HOST" ] || echo "replicaof $REDIS_0_SERVICE_HOST 6379"
