@@ -4,8 +4,8 @@ use crate::dialer::Trust;
 use crate::stream::NodeTls;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use kube::config::{AuthInfo, Cluster};
-use secrecy::ExposeSecret as _;
+use raftsman_apimachinery::value::At;
+use serde_json::Value;
 use std::io;
 use std::path::Path;
 
@@ -38,71 +38,26 @@ pub(super) struct Kubeconfig {
     pub(super) token: Option<String>,
 }
 
-/// As in client-go, an empty field is not set.
-fn non_empty(field: Option<&str>) -> Option<&str> {
-    field.filter(|text| !text.is_empty())
+/// The entry of a list that has this name. As in client-go, a missing name is the empty one; kube's types require it.
+fn find_named<'a>(config: &'a Value, list: &str, name: &str, field: &str) -> &'a Value {
+    let named = config.list(list).iter().find(|entry| entry.text("name") == name);
+    named.map_or(&Value::Null, |entry| entry.at(field))
 }
 
-/// The cluster and the user of the current context. A missing entry is empty.
-fn select(config: kube::config::Kubeconfig) -> (Cluster, AuthInfo) {
-    let current = config.current_context.unwrap_or_default();
-    let context = config.contexts.into_iter().find(|entry| entry.name == current);
-    let context = context.and_then(|entry| entry.context).unwrap_or_default();
-    let user_name = context.user.unwrap_or_default();
+/// Reads `FIELD-data`, or else the file that `FIELD` names, relative to the kubeconfig.
+fn inline_or_file(section: &Value, field: &'static str, base_dir: &Path) -> Result<Option<Vec<u8>>, KubeconfigError> {
+    let inline = section.text(&format!("{field}-data"));
+    let file = section.text(field);
 
-    let cluster = config.clusters.into_iter().find(|entry| entry.name == context.cluster);
-    let user = config.auth_infos.into_iter().find(|entry| entry.name == user_name);
-
-    (
-        cluster.and_then(|entry| entry.cluster).unwrap_or_default(),
-        user.and_then(|entry| entry.auth_info).unwrap_or_default(),
-    )
-}
-
-/// Decodes `FIELD-data`, or else reads the file that `FIELD` names, relative to the kubeconfig.
-fn inline_or_file(
-    field: &'static str,
-    inline: Option<&str>,
-    file: Option<&str>,
-    base_dir: &Path,
-) -> Result<Option<Vec<u8>>, KubeconfigError> {
-    match (non_empty(inline), non_empty(file)) {
-        (Some(text), _) => {
-            STANDARD.decode(text).map(Some).map_err(|source| KubeconfigError::InlineData { field, source })
-        }
-        (None, Some(file)) => std::fs::read(base_dir.join(file))
-            .map(Some)
-            .map_err(|source| KubeconfigError::ReferencedFile { field, file: file.to_owned(), source }),
-        (None, None) => Ok(None),
+    match (inline, file) {
+        ("", "") => Ok(None),
+        ("", file) => std::fs::read(base_dir.join(file)).map(Some).map_err(|source| KubeconfigError::ReferencedFile {
+            field,
+            file: file.to_owned(),
+            source,
+        }),
+        (text, _) => STANDARD.decode(text).map(Some).map_err(|source| KubeconfigError::InlineData { field, source }),
     }
-}
-
-fn identity(user: &AuthInfo, ca_bundle: &[u8], base_dir: &Path) -> Result<Option<NodeTls>, KubeconfigError> {
-    let inline = user.client_certificate_data.as_deref();
-    let certificate = inline_or_file("client-certificate", inline, user.client_certificate.as_deref(), base_dir)?;
-
-    let inline = user.client_key_data.as_ref().map(|key| key.expose_secret());
-    let key = inline_or_file("client-key", inline, user.client_key.as_deref(), base_dir)?;
-
-    match (certificate, key) {
-        (Some(certificate), Some(key)) => Ok(Some(NodeTls { ca: ca_bundle.to_vec(), certificate, key })),
-        (None, None) => Ok(None),
-        _ => Err(KubeconfigError::IncompleteIdentity),
-    }
-}
-
-fn token(user: &AuthInfo, base_dir: &Path) -> Result<Option<String>, KubeconfigError> {
-    let Some(file) = non_empty(user.token_file.as_deref()) else {
-        return Ok(non_empty(user.token.as_ref().map(|token| token.expose_secret())).map(str::to_owned));
-    };
-
-    let text = std::fs::read_to_string(base_dir.join(file)).map_err(|source| KubeconfigError::ReferencedFile {
-        field: "tokenFile",
-        file: file.to_owned(),
-        source,
-    })?;
-
-    Ok(Some(text.trim().to_owned()))
 }
 
 impl Kubeconfig {
@@ -110,26 +65,47 @@ impl Kubeconfig {
     /// The file cannot be read or is incomplete.
     pub(super) fn read(path: &Path) -> Result<Self, KubeconfigError> {
         let text = std::fs::read_to_string(path).map_err(KubeconfigError::Read)?;
+        let config: Value = serde_yaml::from_str(&text).map_err(KubeconfigError::Syntax)?;
         let base_dir = path.parent().unwrap_or(Path::new("/"));
 
-        // The syntax errors of kube's `read_from` quote lines of the file, which would put credentials into the log.
-        let config: kube::config::Kubeconfig = serde_yaml::from_str(&text).map_err(KubeconfigError::Syntax)?;
-        let context = config.current_context.clone().unwrap_or_default();
-        let (cluster, user) = select(config);
+        let current = config.text("current-context");
+        let context = find_named(&config, "contexts", current, "context");
+        let cluster = find_named(&config, "clusters", context.text("cluster"), "cluster");
+        let url = cluster.text("server").to_owned();
+        if url.is_empty() {
+            return Err(KubeconfigError::NoServer { context: current.to_owned() });
+        }
 
-        let url = non_empty(cluster.server.as_deref()).ok_or(KubeconfigError::NoServer { context })?;
-        let inline = cluster.certificate_authority_data.as_deref();
-        let ca_bundle =
-            inline_or_file("certificate-authority", inline, cluster.certificate_authority.as_deref(), base_dir)?;
-        let ca_bundle = ca_bundle.unwrap_or_default();
+        let user = find_named(&config, "users", context.text("user"), "user");
+        let ca_bundle = inline_or_file(cluster, "certificate-authority", base_dir)?.unwrap_or_default();
+        let identity = match (
+            inline_or_file(user, "client-certificate", base_dir)?,
+            inline_or_file(user, "client-key", base_dir)?,
+        ) {
+            (Some(certificate), Some(key)) => Some(NodeTls { ca: ca_bundle.clone(), certificate, key }),
+            (None, None) => None,
+            _ => return Err(KubeconfigError::IncompleteIdentity),
+        };
 
+        let non_empty = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+        let token = match user.text("tokenFile") {
+            "" => non_empty(user.text("token")),
+            file => {
+                let text = std::fs::read_to_string(base_dir.join(file)).map_err(|source| {
+                    KubeconfigError::ReferencedFile { field: "tokenFile", file: file.to_owned(), source }
+                })?;
+                Some(text.trim().to_owned())
+            }
+        };
+
+        let insecure_skip_verify = cluster.flag("insecure-skip-tls-verify");
         Ok(Self {
-            url: url.to_owned(),
-            server_name: non_empty(cluster.tls_server_name.as_deref()).map(str::to_owned),
-            insecure_skip_verify: cluster.insecure_skip_tls_verify == Some(true),
-            identity: identity(&user, &ca_bundle, base_dir)?,
-            token: token(&user, base_dir)?,
+            url,
+            server_name: non_empty(cluster.text("tls-server-name")),
             ca_bundle,
+            insecure_skip_verify,
+            identity,
+            token,
         })
     }
 
@@ -184,6 +160,21 @@ mod tests {
         assert!(matches!(config.trust(), Trust::System));
         assert!(config.server_name.is_none() && config.token.is_none() && config.identity.is_none());
         assert!(matches!(read("insecure-skip-tls-verify: true", "").unwrap().trust(), Trust::SkipVerify));
+    }
+
+    #[test]
+    fn entries_without_names_are_selected_by_missing_references() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("config");
+        let entries = "clusters: [{cluster: {server: 'https://audit.test'}}]\nusers: [{user: {token: t}}]";
+
+        for context in ["", "current-context: a\ncontexts: [{name: a, context: {}}]"] {
+            std::fs::write(&path, format!("{entries}\n{context}")).unwrap();
+            let config = Kubeconfig::read(&path).unwrap();
+
+            assert_eq!(config.url, "https://audit.test");
+            assert_eq!(config.token.as_deref(), Some("t"));
+        }
     }
 
     #[test]
