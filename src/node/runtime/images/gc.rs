@@ -8,7 +8,7 @@ use crate::presence::may_exist;
 use raftsman_util::atomic_file::{self, Durability, PRIVATE_MODE};
 use std::collections::{BTreeMap, HashSet};
 use std::ffi::{OsStr, OsString};
-use std::fs;
+use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
@@ -26,6 +26,8 @@ impl ImageStore {
 
         let content = format!("{image_id}\n{}", directory.display());
         let lease = self.layout().directory("leases").join(format!("{}-{image_hex}", lease_prefix(directory)));
+
+        let _leases = lock_leases(self.layout(), File::lock_shared)?;
         atomic_file::write(&lease, content.as_bytes(), PRIVATE_MODE, Durability::Volatile)
             .map_err(io_error("image lease"))?;
         self.by_id(image_id)
@@ -42,6 +44,17 @@ impl ImageStore {
             }
         }
     }
+}
+
+/// Keeps the removal of stale leases apart from their writers: it would delete a temporary file, or a lease that has just
+/// been renewed. The store lock cannot do that, because a pass that finds nothing to collect must not wait for pulls.
+///
+/// It locks the directory itself, so that it creates no file on a full disk.
+fn lock_leases(layout: &Layout, acquire: fn(&File) -> io::Result<()>) -> Result<File, RuntimeError> {
+    let directory = File::open(layout.directory("leases")).map_err(io_error("image leases"))?;
+    acquire(&directory).map_err(io_error("image leases"))?;
+
+    Ok(directory)
 }
 
 /// Removes a lease and records now as its image's last use.
@@ -173,6 +186,8 @@ pub(super) fn sweep(layout: &Layout) -> Result<(), RuntimeError> {
 
 /// The IDs of images leased by containers. Removes stale leases.
 pub(super) fn leased_images(layout: &Layout) -> Result<Vec<String>, RuntimeError> {
+    let _leases = lock_leases(layout, File::lock)?;
+
     let mut images = Vec::new();
     for entry in fs::read_dir(layout.directory("leases")).map_err(io_error("image leases"))? {
         let lease = entry.map_err(io_error("image leases"))?.path();
@@ -209,6 +224,26 @@ fn remove_unless(directory: &Path, keep: impl Fn(&str) -> bool) -> Result<(), Ru
 mod tests {
     use super::*;
     use crate::images::ImageStoreConfig;
+
+    #[test]
+    fn a_scan_of_the_leases_excludes_their_writers() {
+        let directory = tempfile::tempdir().unwrap();
+        let layout = Layout::open(directory.path()).unwrap();
+        let pipe = layout.directory("leases").join("pipe");
+        nix::unistd::mkfifo(&pipe, nix::sys::stat::Mode::S_IRWXU).unwrap();
+
+        std::thread::scope(|scope| {
+            scope.spawn(|| leased_images(&layout).unwrap());
+
+            // Opens once the scan reads the pipe, and holds the scan there.
+            let _writer = File::options().write(true).open(&pipe).unwrap();
+            // The scan would block again when it ends this lease.
+            fs::remove_file(&pipe).unwrap();
+
+            let leases = File::open(layout.directory("leases")).unwrap();
+            assert!(leases.try_lock_shared().is_err());
+        });
+    }
 
     #[test]
     fn an_unreadable_lease_keeps_only_its_image() {
