@@ -8,7 +8,7 @@ use raftsman_node_host::{DEFAULT_KUBELET_DIR, KubeletDir};
 use raftsman_util::atomic_file::{self, DEFAULT_MODE, Durability};
 use serde::{Deserialize, Serialize};
 use std::fs;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 const RECORD_FILE: &str = "vol_data.json";
@@ -72,7 +72,7 @@ impl Records {
     /// Writes a record and syncs it to disk.
     pub fn save(&self, uid: &str, record: &Record) -> Result<(), VolumeError> {
         let dir = self.record_dir(uid, &record.volume);
-        let failed = |error: std::io::Error| VolumeError::io(&dir, error);
+        let failed = |error: io::Error| VolumeError::io(&dir, error);
         let json = serde_json::to_vec(record).map_err(|error| failed(error.into()))?;
         if fs::read(dir.join(RECORD_FILE)).is_ok_and(|existing| existing == json) {
             return Ok(());
@@ -99,7 +99,7 @@ impl Records {
         Ok(())
     }
 
-    /// Returns a pod's records. A file in another format, such as the kubelet's own, is logged and skipped.
+    /// Returns a pod's records. The kubelet's own are logged and skipped.
     pub fn for_pod(&self, uid: &str) -> Result<Vec<Record>, VolumeError> {
         self.read_pod(uid, &|_| true)
     }
@@ -110,21 +110,14 @@ impl Records {
         let mut all: Vec<Record> = Vec::new();
         for name in entry_names(&dir)? {
             let path = dir.join(&name).join(RECORD_FILE);
-            let json = match unless_absent(fs::read(&path)) {
-                Ok(json) => json,
+            match read_record(&path) {
+                Ok(record) => all.extend(record),
                 Err(source) => {
                     let unreadable = UnreadableRecord { volume: name, mount_point: path.with_file_name("mount") };
                     if matters(&unreadable) {
                         return Err(CsiError::UnreadableRecord { path, source }.into());
                     }
-                    continue;
                 }
-            };
-
-            match json.map(|json| serde_json::from_slice(&json)) {
-                Some(Ok(record)) => all.push(record),
-                Some(Err(error)) => tracing::warn!(path = %path.display(), %error, "failed to parse CSI volume record"),
-                None => {}
             }
         }
 
@@ -158,9 +151,29 @@ impl Records {
     }
 }
 
+/// `None` if the file is absent or the kubelet's. A damaged record is an error: its volume may be mounted.
+fn read_record(path: &Path) -> io::Result<Option<Record>> {
+    let Some(json) = unless_absent(fs::read(path))? else { return Ok(None) };
+
+    match serde_json::from_slice(&json) {
+        Ok(record) => Ok(Some(record)),
+        Err(_) if is_kubelet_record(&json) => {
+            tracing::warn!(path = %path.display(), "ignoring a CSI volume record that a kubelet wrote");
+            Ok(None)
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// The kubelet records the node's name, and no paths.
+fn is_kubelet_record(json: &[u8]) -> bool {
+    serde_json::from_slice::<serde_json::Value>(json)
+        .is_ok_and(|record| record.get("nodeName").is_some() && record.get("targetPath").is_none())
+}
+
 /// Empty if the directory is absent. No pod or volume has a name that is not UTF-8.
 fn entry_names(dir: &Path) -> Result<Vec<String>, VolumeError> {
-    let failed = |error: std::io::Error| VolumeError::io(dir, error);
+    let failed = |error: io::Error| VolumeError::io(dir, error);
     let Some(entries) = unless_absent(fs::read_dir(dir)).map_err(failed)? else { return Ok(Vec::new()) };
 
     let mut names = Vec::new();
@@ -169,4 +182,30 @@ fn entry_names(dir: &Path) -> Result<Vec<String>, VolumeError> {
     }
 
     Ok(names)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn skips_the_record_of_a_kubelet_but_not_a_damaged_one() {
+        let directory = tempfile::tempdir().unwrap();
+        let records = Records::new(KubeletDir::new(Some(directory.path().to_owned())));
+        let dir = records.record_dir("a", "pv");
+        fs::create_dir_all(&dir).unwrap();
+
+        let read = |json: &str| {
+            fs::write(dir.join(RECORD_FILE), json).unwrap();
+            records.all()
+        };
+
+        let kubelet = r#"{"driverName": "d", "nodeName": "n", "specVolID": "pv", "volumeHandle": "v"}"#;
+        assert!(read(kubelet).unwrap().is_empty());
+
+        for damaged in ["", "{}", r#"{"driverName": "d", "volumeH"#, r#"{"volumeHandle": "v", "targetPath": "/t"}"#] {
+            let error = read(damaged).unwrap_err().to_string();
+            assert!(error.contains("pv/vol_data.json"), "{error}");
+        }
+    }
 }
