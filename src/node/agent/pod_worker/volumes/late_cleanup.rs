@@ -32,7 +32,13 @@ impl LateCleanup {
                 Ok(pod) if pod.released => break self.pods.release_pod(uid).await,
                 Ok(_) => return,
                 Err(RuntimeError::NotFound(_)) if self.has_worker() => tokio::time::sleep(WORKER_POLL_INTERVAL).await,
-                Err(RuntimeError::NotFound(_)) => break self.pods.remove_pod(uid).await,
+                Err(RuntimeError::NotFound(_)) => {
+                    // An unmount may block for long enough for a new worker to start.
+                    let removed = self.pods.remove_pod(uid).await;
+                    if !self.has_worker() {
+                        break removed;
+                    }
+                }
                 Err(error) => return tracing::warn!(%error, "failed to look for mounts made after the pod's teardown"),
             }
         };
