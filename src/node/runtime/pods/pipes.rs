@@ -17,7 +17,8 @@ use std::sync::Arc;
 pub(crate) struct Pipes(Mutex<HashMap<String, HashMap<String, Vec<File>>>>);
 
 impl Pipes {
-    /// Closes a pod's pipes.
+    /// Closes a pod's pipes. A [`sync`] outlives its aborted task and reopens those of containers that are recorded as
+    /// running, so a pod's removal calls this again after it has deleted the records.
     pub(crate) fn release(&self, uid: &str) {
         self.0.lock().remove(uid);
     }

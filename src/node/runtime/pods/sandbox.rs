@@ -322,8 +322,6 @@ pub(crate) async fn remove(inner: &Arc<Inner>, uid: &str) -> Result<(), RuntimeE
     let worker = inner.clone();
     let name = uid.to_owned();
     blocking(move || delete_pod_state(&worker, &name)).await?;
-
-    // The aborted monitor's last `pipes::sync` may have reopened them. From here on, it finds no container.
     inner.pipes.release(uid);
     inner.notify(uid);
     Ok(())
