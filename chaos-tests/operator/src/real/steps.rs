@@ -70,7 +70,7 @@ impl RealHosts {
             }
             Step::Recover(host) => run_offline(machines, &name(&host), "recover --yes"),
             Step::RecreatePods if has_apps => delete_app_pods(machines),
-            Step::RecreatePods => machines.kubectl("delete pods --all --wait=false").map(drop),
+            Step::RecreatePods => machines.retry_kubectl("delete pods --all --wait=false", "").map(drop),
             Step::DeclareOutOfService(host) => declare_out_of_service(machines, &name(&host)),
             Step::Deploy(index) => deploy(machines, &self.manifests[index]),
             Step::StopProcess(host) => machines.stop(&name(&host)),
@@ -200,13 +200,13 @@ fn app_pod_uids(machines: &Machines) -> Result<BTreeSet<String>> {
 }
 
 fn declare_out_of_service(machines: &Machines, node: &str) -> Result<()> {
-    // This may fail, because the node that was just powered off may have been the leader too.
-    machines.kubectl(&format!("taint node {node} {OUT_OF_SERVICE}=:NoExecute"))?;
+    // The node that was just powered off may have been the leader too, and an attempt that timed out may have taken effect.
+    machines.retry_kubectl(&format!("taint node {node} {OUT_OF_SERVICE}=:NoExecute --overwrite"), "")?;
     interrupt::sleep(OUT_OF_SERVICE_DURATION)?;
 
     machines.wait("the taint is removed", SETUP_TIMEOUT, || {
         let output = machines.kubectl(&format!("taint node {node} {OUT_OF_SERVICE}-"))?;
-        Ok(output.code == 0 || output.stderr.contains("not found"))
+        Ok(output.code == 0 || output.stderr.contains(&format!("taint {OUT_OF_SERVICE:?} not found")))
     })
 }
 
