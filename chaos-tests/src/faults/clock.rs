@@ -1,18 +1,15 @@
 //! Shifts a host's wall clock, and shifts it back on healing. The fault fails unless the host reports the shifted time.
 
 use super::{Fault, NoTarget, Unconfirmed};
-use crate::lab::{ClockReading, HostResource, Lab};
+use crate::lab::{ClockReading, HostResource, LINKAGE_ADVICE, Lab};
 use crate::record::FaultImpact;
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 /// libfaketime rereads its control file within two seconds.
 const SHIFT_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-
-const LINKAGE_ADVICE: &str = "clock faults use LD_PRELOAD, which a static binary ignores: set RAFTSMAN to the path that \
-    `scripts/build.sh --dynamic` or `scripts/build.sh --optimized --dynamic` prints";
 
 pub struct ClockJump {
     pub(super) host: String,
@@ -45,7 +42,7 @@ impl ClockJump {
         }
 
         // Covers a host that does not respond, and an offset that is smaller than the request's latency.
-        ensure!(!lab.ignores_fake_clock(host), "{host} has not loaded libfaketime; {LINKAGE_ADVICE}");
+        lab.ensure_fake_clock_is_loaded(host)?;
 
         offsets.map(drop).context(Unconfirmed)
     }

@@ -8,6 +8,9 @@ use std::path::{Path, PathBuf};
 /// Debian's libfaketime, relative to the architecture's library directory.
 const LIBRARY: &str = "faketime/libfaketimeMT.so.1";
 
+pub(crate) const LINKAGE_ADVICE: &str = "clock faults use LD_PRELOAD, which a static binary ignores: set RAFTSMAN to the path that \
+    `scripts/build.sh --dynamic` or `scripts/build.sh --optimized --dynamic` prints";
+
 /// The environment variable that names the control file.
 const TIMESTAMP_FILE_VAR: &str = "FAKETIME_TIMESTAMP_FILE";
 

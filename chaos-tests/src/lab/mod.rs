@@ -16,6 +16,7 @@ mod testbed;
 pub use api::{ApiResult, MasterClients, request};
 pub use claims::{Claim, Claims, HostResource};
 pub use clock::FakeClocks;
+pub(crate) use clock::LINKAGE_ADVICE;
 pub use clock_reading::ClockReading;
 pub use disks::Disks;
 pub use https::HttpsServer;

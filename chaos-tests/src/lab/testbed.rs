@@ -2,7 +2,7 @@
 
 use crate::cluster::Cluster;
 use crate::lab::{Claims, Disks, FakeClocks, NetworkRules, clock, erased_logs, init_process, try_run};
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use raftsman_local::plan::check_name;
@@ -135,12 +135,15 @@ impl Lab {
         environment.is_some_and(|environment| clock::uses_fake_clock(&environment))
     }
 
-    /// Whether a host's process is running without libfaketime in its memory.
-    pub fn ignores_fake_clock(&self, host: &str) -> bool {
+    /// # Errors
+    /// The host's process is running without libfaketime in its memory.
+    pub fn ensure_fake_clock_is_loaded(&self, host: &str) -> Result<()> {
         let maps = self.pid(host).and_then(|pid| std::fs::read_to_string(format!("/proc/{pid}/maps")).ok());
 
         // A process that is exiting has no mappings.
-        maps.is_some_and(|maps| !maps.is_empty() && !maps.contains("libfaketime"))
+        let is_missing = maps.is_some_and(|maps| !maps.is_empty() && !maps.contains("libfaketime"));
+        ensure!(!is_missing, "{host} has not loaded libfaketime; {}", clock::LINKAGE_ADVICE);
+        Ok(())
     }
 
     /// Runs a raftsman CLI command that changes the whole cluster, one at a time.

@@ -274,6 +274,13 @@ impl Machines {
         files::write(&self.cluster().dir().join(format!("{host}.env")), &variables)
     }
 
+    /// A binary that ignores its offset would pass every action on clocks. A host that is just starting cannot be judged.
+    pub fn check_clocks(&self) -> Result<()> {
+        let mut skewed = self.powered.iter().filter(|host| self.lab.has_fake_clock(host));
+
+        skewed.try_for_each(|host| self.lab.ensure_fake_clock_is_loaded(host))
+    }
+
     fn remove_cluster(&self) -> Result<()> {
         for entry in files::entries(&self.cluster().dir())? {
             if entry.extension().is_some_and(|extension| extension == "env") {

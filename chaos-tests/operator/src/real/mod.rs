@@ -153,6 +153,7 @@ impl Hosts for RealHosts {
     }
 
     fn observe(&mut self) -> Result<Observation> {
+        self.machines.check_clocks()?;
         self.machines.restart_exited()?;
         let seen = self.observer.observe(&self.machines).context("observe the cluster")?;
 
