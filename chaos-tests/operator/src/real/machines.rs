@@ -9,6 +9,7 @@ use crate::sequence::name;
 use anyhow::{Context, Result, ensure};
 use raftsman_chaos_tests::cluster::{Cluster, CommandOutput};
 use raftsman_chaos_tests::lab::Lab;
+use raftsman_config::{lease_page_path, volume_lease_dir};
 use raftsman_sys::unmount_below;
 use regex::{NoExpand, Regex};
 use std::collections::BTreeSet;
@@ -291,8 +292,23 @@ impl Machines {
     }
 
     fn remove_disks(&self) -> Result<()> {
+        // Before the directories that name them are gone.
+        let lease_pages = self.remove_lease_pages();
+
         unmount_below(&[&self.work])?;
-        files::remove(&self.work)
+        files::remove(&self.work).and(lease_pages)
+    }
+
+    /// `raftsman down` knows only those of data directories in their usual place.
+    fn remove_lease_pages(&self) -> Result<()> {
+        for directory in files::entries(&self.work)? {
+            if directory.extension().is_some_and(|extension| extension == "data") {
+                let page = lease_page_path(&directory.join("node"));
+                files::remove(&volume_lease_dir(&page))?;
+                files::remove(&page)?;
+            }
+        }
+        Ok(())
     }
 }
 
