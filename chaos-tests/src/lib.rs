@@ -16,6 +16,7 @@ pub mod endurance;
 mod environment;
 pub mod faults;
 mod interference;
+pub mod interrupt;
 pub mod lab;
 pub mod measurements;
 mod recovery;

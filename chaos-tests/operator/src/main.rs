@@ -19,6 +19,7 @@ mod tour;
 use anyhow::{Context, Result};
 use clap::Parser;
 use invariants::Violation;
+use raftsman_chaos_tests::interrupt;
 use sequence::Sequence;
 use std::collections::BTreeSet;
 use std::process::ExitCode;
@@ -94,7 +95,7 @@ fn main() -> Result<ExitCode> {
     let options = Options::parse();
     if options.cluster.is_some() {
         real::isolate()?;
-        real::interrupt::install()?;
+        interrupt::install()?;
     }
 
     let count = if options.actions.is_some() { 1 } else { options.count };
@@ -120,7 +121,7 @@ fn main() -> Result<ExitCode> {
             let sequence = sequence.for_real_hosts();
             println!("seed {seed}: {sequence}");
             failed += u64::from(!run_real(cluster, &sequence)?);
-            real::interrupt::check()?;
+            interrupt::check()?;
         } else if let Some(violation) = simulate(&sequence)?.first() {
             failed += 1;
             if failed <= MAX_SHRUNK {

@@ -8,6 +8,7 @@ use clap::Parser;
 use raftsman_chaos_tests::checks::{invariant_names, unexercised_invariants};
 use raftsman_chaos_tests::cluster::Cluster;
 use raftsman_chaos_tests::endurance::Endurance;
+use raftsman_chaos_tests::interrupt;
 use raftsman_chaos_tests::lab::Lab;
 use raftsman_chaos_tests::report::{RECORD_FILE, SavedRun, overall};
 use raftsman_chaos_tests::results::{LOGS, keep_logs, remove_previous_results, write_report, write_schedule};
@@ -125,23 +126,6 @@ impl Options {
 
 fn print_line(line: &str) {
     println!("{line}");
-}
-
-/// A signal ends the run early; faults are still healed and the cluster removed.
-fn on_signals(stop: &Arc<AtomicBool>) -> Result<()> {
-    use tokio::signal::unix::{SignalKind, signal};
-    for kind in [SignalKind::interrupt(), SignalKind::terminate()] {
-        let mut signals = signal(kind)?;
-        let stop = Arc::clone(stop);
-        tokio::spawn(async move {
-            while signals.recv().await.is_some() {
-                println!("interrupted: healing all faults before exiting");
-                stop.store(true, Ordering::Relaxed);
-            }
-        });
-    }
-
-    Ok(())
 }
 
 /// What each host gets of its own, so that a fault can change it.
@@ -332,8 +316,7 @@ async fn main() -> Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
 
-    let stop = Arc::new(AtomicBool::new(false));
-    on_signals(&stop)?;
+    let stop = interrupt::install()?;
 
     let all = options.scenario == ALL && options.replay.is_none();
     let passed = match options.endurance {

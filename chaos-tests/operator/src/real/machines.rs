@@ -3,11 +3,12 @@
 //! A disk is a directory that is bound to the host's data directory while the host is on. Unlike with the harness's
 //! `Disks`, the host's configuration and keys stay behind, as they do on a machine with a separate system disk.
 
-use super::{files, interrupt};
+use super::files;
 use crate::hosts::{Host, MASTERS};
 use crate::sequence::name;
 use anyhow::{Context, Result, ensure};
 use raftsman_chaos_tests::cluster::{Cluster, CommandOutput};
+use raftsman_chaos_tests::interrupt;
 use raftsman_chaos_tests::lab::Lab;
 use raftsman_config::{lease_page_path, volume_lease_dir};
 use raftsman_sys::unmount_below;

@@ -2,7 +2,6 @@
 
 mod apps;
 mod files;
-pub mod interrupt;
 mod machines;
 mod observer;
 mod steps;
@@ -16,6 +15,7 @@ use anyhow::{Context, Result};
 use jiff::Zoned;
 use machines::{Machines, SETUP_TIMEOUT};
 use observer::Observer;
+use raftsman_chaos_tests::interrupt;
 use raftsman_chaos_tests::lab::run;
 use raftsman_chaos_tests::results::keep_logs;
 use serde_json::Value;

@@ -2,7 +2,7 @@
 
 use super::machines::{Machines, SETUP_TIMEOUT};
 use super::observer::items;
-use super::{RealHosts, files, interrupt};
+use super::{RealHosts, files};
 use crate::app::SHARED_DIR;
 use crate::hosts::Step;
 use crate::sequence::name;
@@ -10,6 +10,7 @@ use anyhow::{Context, Result, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use raftsman_api::orphans::{Orphans, REPORT_ANNOTATION};
+use raftsman_chaos_tests::interrupt;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::fs::{self, File};

@@ -1,15 +1,17 @@
-//! Turns SIGINT and SIGTERM into an error of the next step, so that the cluster and its mounts are still removed.
+//! Turns SIGINT and SIGTERM into a flag, so that a run can end early and still remove its faults, cluster and mounts.
 
 use anyhow::{Result, ensure};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 use tokio::signal::unix::{SignalKind, signal};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-static INTERRUPTED: AtomicBool = AtomicBool::new(false);
+static INTERRUPTED: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
 
-pub fn install() -> Result<()> {
+/// Returns the flag that a signal sets. It listens on a thread of its own, so the caller needs no runtime.
+pub fn install() -> Result<Arc<AtomicBool>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (mut interrupt, mut terminate) = {
         let _context = runtime.enter();
@@ -24,8 +26,10 @@ pub fn install() -> Result<()> {
             }
         });
         INTERRUPTED.store(true, Ordering::Relaxed);
+        eprintln!("interrupted: cleaning up before exiting");
     });
-    Ok(())
+
+    Ok(Arc::clone(&*INTERRUPTED))
 }
 
 /// Fails once a signal has arrived.
