@@ -13,7 +13,7 @@ pub mod checks;
 pub mod cluster;
 mod csi_driver;
 pub mod endurance;
-mod environment;
+pub mod environment;
 pub mod faults;
 mod interference;
 pub mod interrupt;

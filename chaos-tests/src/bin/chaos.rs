@@ -8,13 +8,13 @@ use clap::Parser;
 use raftsman_chaos_tests::checks::{invariant_names, unexercised_invariants};
 use raftsman_chaos_tests::cluster::Cluster;
 use raftsman_chaos_tests::endurance::Endurance;
-use raftsman_chaos_tests::interrupt;
 use raftsman_chaos_tests::lab::Lab;
 use raftsman_chaos_tests::report::{RECORD_FILE, SavedRun, overall};
 use raftsman_chaos_tests::results::{LOGS, keep_logs, remove_previous_results, write_report, write_schedule};
 use raftsman_chaos_tests::runner::{Load, run_schedule};
 use raftsman_chaos_tests::schedule::{Schedule, endurance_rounds, find, generate, scenarios};
 use raftsman_chaos_tests::workloads::{LogSink, Workload};
+use raftsman_chaos_tests::{environment, interrupt};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -105,8 +105,7 @@ impl Options {
     }
 
     fn images(&self) -> PathBuf {
-        let home = || PathBuf::from(std::env::var_os("HOME").unwrap_or_else(|| "/root".into()));
-        self.image_dir.clone().unwrap_or_else(|| home().join(".cache/raftsman/images"))
+        self.image_dir.clone().unwrap_or_else(environment::image_dir)
     }
 
     /// The command that reproduces this run.

@@ -12,6 +12,7 @@ mod rules;
 mod shell;
 pub(crate) mod ssh;
 mod testbed;
+mod uptime;
 
 pub use api::{ApiResult, MasterClients, request};
 pub use claims::{Claim, Claims, HostResource};
@@ -23,3 +24,4 @@ pub use https::HttpsServer;
 pub use rules::NetworkRules;
 pub use shell::{run, try_run};
 pub use testbed::Lab;
+pub use uptime::uptime;

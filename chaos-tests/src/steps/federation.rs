@@ -1,7 +1,7 @@
 //! The federation that the steps of the federation lane share.
 
-use super::registry::busybox_archive;
 use crate::cluster::{Cluster, CommandOutput};
+use crate::environment::busybox_archive;
 use crate::results::{LOGS, keep_logs};
 use anyhow::{Context, Result};
 use std::path::PathBuf;

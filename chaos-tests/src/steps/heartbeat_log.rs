@@ -1,6 +1,7 @@
 //! Heartbeat files that pods append to while they run. They stay readable whatever happens to the node.
 
 use crate::cluster::Cluster;
+use crate::lab::uptime;
 use crate::steps::BUSYBOX;
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
@@ -54,7 +55,7 @@ impl HeartbeatLog {
 
     /// Seconds since the latest heartbeat of `name`. Fails if there is none.
     pub fn seconds_since_last(&self, name: &str) -> Result<f64> {
-        Ok(uptime()? - self.last(name)?.at)
+        Ok(uptime()?.as_secs_f64() - self.last(name)?.at)
     }
 
     /// The spec of a pod that writes 20 heartbeats a second.
@@ -79,10 +80,4 @@ impl HeartbeatLog {
         let metadata = json!({"name": name, "annotations": {"raftsman.io/fencing": fencing}});
         json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": self.spec(name)}).to_string()
     }
-}
-
-/// Seconds since the machine booted. Pods see the same clock.
-pub fn uptime() -> Result<f64> {
-    let text = std::fs::read_to_string("/proc/uptime")?;
-    text.split(' ').next().and_then(|up| up.parse().ok()).context("/proc/uptime")
 }

@@ -5,12 +5,12 @@
 
 use super::federation::with_new_cluster;
 use super::fencing::{longest_gap, wait_for_heartbeat, wait_for_witnesses};
-use super::heartbeat_log::{HeartbeatLog, uptime};
+use super::heartbeat_log::HeartbeatLog;
 use super::roles::{RoleProcesses, restart_container};
 use super::{BUSYBOX, Step};
 use crate::api_read;
 use crate::cluster::Cluster;
-use crate::lab::Disks;
+use crate::lab::{Disks, uptime};
 use crate::measurements::Measurements;
 use anyhow::{Context, Result, ensure};
 use http::Method;
@@ -150,7 +150,7 @@ impl<'a> Workload<'a> {
     }
 
     fn write(&self) -> Result<()> {
-        let patch = json!({"metadata": {"annotations": {"written": uptime()?.to_string()}}});
+        let patch = json!({"metadata": {"annotations": {"written": uptime()?.as_secs_f64().to_string()}}});
         let path = "/api/v1/namespaces/default/services/db";
 
         api_read::send(self.c, None, Method::PATCH, path, Some(&patch), WRITE_TIMEOUT).map(drop)
@@ -164,7 +164,7 @@ impl<'a> Workload<'a> {
 
     /// Checks that no request fails while the cluster accepts no write, and that a dead container is restarted.
     fn check_outage(&self, victim: &Victim) -> Result<()> {
-        let start = uptime()?;
+        let start = uptime()?.as_secs_f64();
         ensure!(self.write().is_err(), "the cluster accepts writes");
 
         for pod in PODS {

@@ -1,9 +1,9 @@
 //! The images of a local cluster: unpacking on first use, loading from standard input, and the hints about `:latest`.
 
 use crate::cluster::{Cluster, CommandOutput};
+use crate::environment::busybox_archive;
 use crate::measurements::Measurements;
 use crate::steps::counter_pod::CounterPod;
-use crate::steps::registry::busybox_archive;
 use anyhow::{Context, Result, ensure};
 use std::fs::{self, File};
 use std::time::Duration;

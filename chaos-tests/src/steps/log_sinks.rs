@@ -1,11 +1,12 @@
 //! Runs real receivers of logs, rsyslog and OpenSearch, in a host's network namespace.
 
 use crate::cluster::Cluster;
+use crate::environment::cache_dir;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use std::ffi::OsStr;
 use std::fs::File;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -45,9 +46,7 @@ pub struct Rsyslog {
 
 impl Rsyslog {
     pub fn start(c: &Cluster, host: &str) -> Result<Self> {
-        let default = || Some(Path::new(&std::env::var_os("HOME")?).join(".cache/raftsman/rsyslog"));
-        let tools =
-            std::env::var_os("RAFTSMAN_RSYSLOG").map(PathBuf::from).or_else(default).context("HOME is unset")?;
+        let tools = cache_dir("RAFTSMAN_RSYSLOG", "rsyslog");
         let binary = tools.join("rsyslogd");
         ensure!(binary.is_file(), "{} is missing: run scripts/rsyslog.sh", binary.display());
 

@@ -2,6 +2,7 @@
 //! Its node, the leader and the store are each killed during a backup, during the restore, and during a move.
 
 use crate::cluster::{Cluster, CommandOutput};
+use crate::environment::image_archive;
 use crate::measurements::Measurements;
 use crate::steps::postgres_client::Connection;
 use crate::steps::s3_backup::BackupSection;
@@ -191,7 +192,7 @@ fn survives_the_loss_of_all_hosts(c: &Cluster, measurements: &mut Measurements, 
     c.raftsman(&format!("down --name {}", c.name))?.ok()?;
 
     let start = Instant::now();
-    let image = format!("{}/postgres.tar", std::env::var("RAFTSMAN_IMAGES").context("RAFTSMAN_IMAGES")?);
+    let image = image_archive("postgres")?.display().to_string();
     c.raftsman(&format!(
         "up --name {} --no-sample --image {image} --restore {} {with_passphrase}",
         c.name,

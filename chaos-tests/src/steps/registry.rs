@@ -1,6 +1,7 @@
 //! A test image registry: Debian's docker-registry, which the nodes reach on the bridge address over plain HTTP.
 
 use crate::cluster::Cluster;
+pub(super) use crate::environment::busybox_archive;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
 use std::net::TcpListener;
@@ -158,17 +159,6 @@ impl Drop for Registry {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
-}
-
-/// The busybox archive that scripts/images.sh creates.
-pub(super) fn busybox_archive() -> Result<PathBuf> {
-    let dir = match std::env::var_os("RAFTSMAN_IMAGES") {
-        Some(dir) => PathBuf::from(dir),
-        None => PathBuf::from(std::env::var_os("HOME").context("no HOME")?).join(".cache/raftsman/images"),
-    };
-    let path = dir.join("busybox.tar");
-    ensure!(path.exists(), "{} is missing: run scripts/images.sh", path.display());
-    Ok(path)
 }
 
 fn run(command: &mut Command) -> Result<String> {

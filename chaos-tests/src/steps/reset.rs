@@ -1,9 +1,9 @@
 //! `raftsman reset`, run inside the network namespaces of a temporary cluster's hosts.
 
 use crate::cluster::{Cluster, CommandOutput};
+use crate::environment::busybox_archive;
 use crate::measurements::Measurements;
 use crate::steps::BUSYBOX;
-use crate::steps::registry::busybox_archive;
 use anyhow::{Context, Result, ensure};
 use raftsman_cli::machine::{Cgroups, mount_points};
 use std::fs::File;

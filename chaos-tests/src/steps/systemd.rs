@@ -2,10 +2,10 @@
 //! with a notification socket and a `systemctl` script, for one host that is master and node.
 
 use crate::cluster::Cluster;
+use crate::environment::busybox_archive;
 use crate::measurements::Measurements;
 use crate::steps::BUSYBOX;
 use crate::steps::machine::init_pid;
-use crate::steps::registry::busybox_archive;
 use anyhow::{Context, Result, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;

@@ -1,12 +1,12 @@
 //! scripts/up.sh on a running cluster: `--optimized` upgrades it under load, and a plain run keeps the result.
 
 use crate::cluster::{Cluster, CommandOutput};
+use crate::environment::busybox_archive;
 use crate::measurements::Measurements;
 use crate::steps::counter_pod::CounterPod;
 use crate::steps::local::binary_path;
 use crate::steps::pod;
 use crate::steps::poller::Poller;
-use crate::steps::registry::busybox_archive;
 use crate::steps::vip::{LoadClient, NAMESPACE, ensure_none_lost};
 use anyhow::{Context, Result, ensure};
 use std::fs::{self, Permissions};

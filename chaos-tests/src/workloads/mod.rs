@@ -29,11 +29,11 @@ mod watchers;
 pub use churn::{CHURN_CRD_SELECTOR, Churn};
 pub(crate) use http::{client_pod_requests, fetch_page};
 pub use log_sink::LogSink;
-pub use pod_logs::{PodLogDir, uptime};
+pub use pod_logs::PodLogDir;
 
 use crate::cluster::Cluster;
 use crate::invariants::{Event, Observation};
-use crate::lab::MasterClients;
+use crate::lab::{MasterClients, uptime};
 use crate::record::{Request, RequestError, RunRecord, Stream};
 use anyhow::{Context as _, Result};
 use async_trait::async_trait;
@@ -153,7 +153,7 @@ impl Context {
             think_time_factor: 1,
             request_pause_factor: 1,
             started_at: Instant::now(),
-            uptime: pod_logs::uptime()?,
+            uptime: uptime()?,
             is_stopped: Arc::default(),
             is_closed: Arc::default(),
             pending_jobs: Arc::default(),
@@ -170,7 +170,7 @@ impl Context {
     /// Restarts the run's clock, once all workloads are prepared.
     pub fn reset_clock(&mut self) -> Result<()> {
         self.started_at = Instant::now();
-        self.uptime = pod_logs::uptime()?;
+        self.uptime = uptime()?;
         Ok(())
     }
 

@@ -48,13 +48,6 @@ fn parse(line: &str, offset: Duration) -> Option<PodLogLine> {
     Some(PodLogLine { at, node, instance, message: fields.next().unwrap_or_default().to_owned() })
 }
 
-/// The machine's uptime.
-pub fn uptime() -> Result<Duration> {
-    let text = std::fs::read_to_string("/proc/uptime")?;
-    let seconds: f64 = text.split(' ').next().and_then(|up| up.parse().ok()).context("/proc/uptime")?;
-    Ok(Duration::from_secs_f64(seconds))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -8,6 +8,7 @@ use crate::hosts::{Host, MASTERS};
 use crate::sequence::name;
 use anyhow::{Context, Result, ensure};
 use raftsman_chaos_tests::cluster::{Cluster, CommandOutput};
+use raftsman_chaos_tests::environment::busybox_archive;
 use raftsman_chaos_tests::interrupt;
 use raftsman_chaos_tests::lab::Lab;
 use raftsman_config::{lease_page_path, volume_lease_dir};
@@ -44,7 +45,7 @@ impl Machines {
     pub fn new(name: &str, moves_clocks: bool) -> Result<Self> {
         let raftsman = env::var_os("RAFTSMAN").context("set RAFTSMAN to the binary under test")?.into();
         let kubectl = env::var_os("KUBECTL").unwrap_or_else(|| "kubectl".into()).into();
-        let images = env::var_os("RAFTSMAN_IMAGES").context("set RAFTSMAN_IMAGES to the directory of busybox.tar")?;
+        let image = busybox_archive()?;
 
         let work = tempfile::Builder::new()
             .prefix("raftsman-operator-")
@@ -54,7 +55,7 @@ impl Machines {
         let lab = Arc::new(Lab::new(cluster, moves_clocks, work.path().join("logs"))?);
 
         // A `TempDir` would also empty whatever is still mounted below it.
-        Ok(Self { lab, work: work.keep(), image: Path::new(&images).join("busybox.tar"), powered: BTreeSet::new() })
+        Ok(Self { lab, work: work.keep(), image, powered: BTreeSet::new() })
     }
 
     pub fn up(&self, size: &str) -> Result<()> {

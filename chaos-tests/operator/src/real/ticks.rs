@@ -5,7 +5,7 @@
 use crate::hosts::Host;
 use crate::sequence::parse;
 use anyhow::{Context, Result};
-use raftsman_chaos_tests::workloads::uptime;
+use raftsman_chaos_tests::lab::uptime;
 
 /// A container that is silent for this long has stopped or is frozen.
 pub const SILENCE: u64 = 4000;

@@ -1,15 +1,11 @@
 //! What the steps run on the SSH lab's workstation, and what they wait for.
 
-use super::{SshLab, cache_dir};
+use super::SshLab;
+use crate::environment::busybox_archive;
 use anyhow::{Context, Result, ensure};
-use std::path::PathBuf;
 use std::time::Duration;
 
 pub const DEPLOY: &str = "raftsman deploy -f cluster.yaml";
-
-pub fn busybox_archive() -> PathBuf {
-    cache_dir("RAFTSMAN_IMAGES", "images").join("busybox.tar")
-}
 
 pub fn ensure_contains(output: &str, expected: &[&str]) -> Result<()> {
     let missing: Vec<&&str> = expected.iter().filter(|text| !output.contains(**text)).collect();
@@ -38,7 +34,7 @@ impl SshLab {
 
     /// Loads the busybox image on every node.
     pub fn load_image(&self) -> Result<()> {
-        let archive = busybox_archive();
+        let archive = busybox_archive()?;
         self.shell(&format!("raftsman image load --kubeconfig $KUBECONFIG - <'{}'", archive.display())).map(drop)
     }
 

@@ -1,6 +1,7 @@
 //! One machine of the SSH lab. `machine.sh` builds its namespaces; its files outlast a power cut.
 
-use super::{cache_dir, spawn_until_ready};
+use super::spawn_until_ready;
+use crate::environment::cache_dir;
 use anyhow::{Context, Result, ensure};
 use raftsman_cli::machine::Cgroups;
 use std::path::{Path, PathBuf};

@@ -8,7 +8,7 @@ mod commands;
 mod machine;
 mod network;
 
-pub use commands::{DEPLOY, busybox_archive, ensure_contains};
+pub use commands::{DEPLOY, ensure_contains};
 pub use machine::Forwarding;
 pub use network::{M1, M2, M3, MACHINES, Network, PUBLIC_PREFIX};
 
@@ -17,7 +17,7 @@ use anyhow::{Context, Result, ensure};
 use machine::Machine;
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use tempfile::TempDir;
 
@@ -224,10 +224,4 @@ fn spawn_until_ready(command: &mut Command) -> Result<Child> {
     ensure!(line == "ready\n", "failed to start: {}", child.wait()?);
 
     Ok(child)
-}
-
-/// A directory below `~/.cache/raftsman`, unless `variable` names another.
-fn cache_dir(variable: &str, name: &str) -> PathBuf {
-    let default = || Path::new(&std::env::var_os("HOME").unwrap_or_default()).join(".cache/raftsman").join(name);
-    std::env::var_os(variable).map_or_else(default, PathBuf::from)
 }

@@ -10,7 +10,8 @@ pub use partition::{partitioned_node, stateful_pod_replaced};
 
 use crate::api_read;
 use crate::cluster::Cluster;
-use crate::steps::heartbeat_log::{Heartbeat, HeartbeatLog, uptime};
+use crate::lab::uptime;
+use crate::steps::heartbeat_log::{Heartbeat, HeartbeatLog};
 use anyhow::{Result, ensure};
 use serde_json::Value;
 use std::time::Duration;
@@ -26,7 +27,7 @@ fn list(c: &Cluster, resource: &str) -> Result<Vec<Value>> {
 
 /// Waits until `name` writes another heartbeat.
 pub(super) fn wait_for_heartbeat(c: &Cluster, log: &HeartbeatLog, name: &str) -> Result<()> {
-    let now = uptime()?;
+    let now = uptime()?.as_secs_f64();
     c.wait(&format!("{name} writes heartbeats"), TIMEOUT, || Ok(log.last(name)?.at > now)).map(drop)
 }
 

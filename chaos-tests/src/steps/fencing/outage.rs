@@ -2,8 +2,9 @@
 
 use super::{TIMEOUT, list, longest_gap, wait_all_pods_ready, wait_for_heartbeat, wait_for_witnesses};
 use crate::cluster::Cluster;
+use crate::lab::uptime;
 use crate::measurements::Measurements;
-use crate::steps::heartbeat_log::{HeartbeatLog, uptime};
+use crate::steps::heartbeat_log::HeartbeatLog;
 use crate::steps::{BUSYBOX, node_loss, rebalance};
 use anyhow::{Result, ensure};
 use std::time::{Duration, Instant};
@@ -94,7 +95,7 @@ pub fn control_plane_outage(c: &Cluster, measurements: &mut Measurements) -> Res
     c.host("kill", m1)?;
     c.host("kill", m2)?;
     // From here on there is no quorum, and no renewal is acknowledged.
-    let down = uptime()?;
+    let down = uptime()?.as_secs_f64();
 
     c.host("stop", &first.node)?;
     c.host("start", &first.node)?;
@@ -107,7 +108,7 @@ pub fn control_plane_outage(c: &Cluster, measurements: &mut Measurements) -> Res
     wait_for_heartbeat(c, &log, "free")?;
     ensure!(longest_gap(&log.heartbeats("free")) < 10.0, "the unfenced pod stalled");
 
-    let since = uptime()?;
+    let since = uptime()?.as_secs_f64();
     c.wait("DNS and Services work", TIMEOUT, || Ok(log.last("asks")?.at > since))?;
     c.wait("a crashed container is restarted", Duration::from_secs(60), || {
         Ok(log.heartbeats("crashing").len() > restarts)

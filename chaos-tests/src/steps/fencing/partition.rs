@@ -2,9 +2,10 @@
 
 use super::{TIMEOUT, longest_gap, wait_all_pods_ready, wait_for_heartbeat, wait_for_witnesses};
 use crate::cluster::Cluster;
+use crate::lab::uptime;
 use crate::measurements::Measurements;
 use crate::steps::BUSYBOX;
-use crate::steps::heartbeat_log::{Heartbeat, HeartbeatLog, uptime};
+use crate::steps::heartbeat_log::{Heartbeat, HeartbeatLog};
 use crate::steps::output_watcher::OutputWatcher;
 use crate::steps::volume_fencing::DiskHandover;
 use crate::time_limit::extended;
@@ -51,7 +52,7 @@ pub fn partitioned_node(c: &Cluster, measurements: &mut Measurements) -> Result<
     let available = OutputWatcher::kubectl(c, "deployment many", "{.status.availableReplicas}")?;
     wait_for_witnesses(c)?;
 
-    let cut = uptime()?;
+    let cut = uptime()?.as_secs_f64();
     let start = Instant::now();
     c.host("cut", &first.node)?;
 
@@ -163,7 +164,7 @@ pub fn stateful_pod_replaced(c: &Cluster, measurements: &mut Measurements) -> Re
     let uid = c.field("pod free-0", ".metadata.uid")?;
     wait_for_witnesses(c)?;
 
-    let cut = uptime()?;
+    let cut = uptime()?.as_secs_f64();
     let start = Instant::now();
     c.host("cut", &cut_node)?;
     let wait_moved_from = |node: &str| {
@@ -205,7 +206,7 @@ pub fn stateful_pod_replaced(c: &Cluster, measurements: &mut Measurements) -> Re
     ensure!(last_old < first_new, "two instances of the unfenced pod ran at once");
 
     wait_for_witnesses(c)?;
-    let killed = uptime()?;
+    let killed = uptime()?.as_secs_f64();
     let start = Instant::now();
     c.host("kill", &other.node)?;
 

@@ -6,9 +6,9 @@
 use super::terminal::Terminal;
 use super::with_cluster;
 use crate::cluster::Cluster;
+use crate::environment::image_archive;
 use crate::measurements::Measurements;
 use crate::steps::markdown::{code_blocks, code_of};
-use crate::steps::registry::busybox_archive;
 use crate::steps::replicated_volume::wait_until_healthy;
 use crate::steps::s3_backup::{BackupSection, start_mock};
 use anyhow::{Context, Result, ensure};
@@ -78,7 +78,7 @@ fn configure_backups(c: &Cluster, terminal: &Terminal<'_>, settings: &str, bucke
 fn load_image(c: &Cluster, manifest: &str) -> Result<()> {
     let stateful_set: Value = serde_yaml::from_str(manifest)?;
     let image = stateful_set["spec"]["template"]["spec"]["containers"][0]["image"].as_str().context("no image")?;
-    let archive = busybox_archive()?.with_file_name("mariadb.tar");
+    let archive = image_archive("mariadb")?;
 
     c.raftsman(&format!("image load {} --tag {image}", archive.display()))?.ok().map(drop)
 }

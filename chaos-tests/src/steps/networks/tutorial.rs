@@ -2,7 +2,8 @@
 
 use super::tutorial_page::TutorialPage;
 use crate::cluster::Cluster;
-use crate::lab::ssh::{M1, MACHINES, Network, SshLab, busybox_archive, ensure_contains};
+use crate::environment::busybox_archive;
+use crate::lab::ssh::{M1, MACHINES, Network, SshLab, ensure_contains};
 use anyhow::{Context, Result, bail, ensure};
 use std::time::Duration;
 
@@ -68,7 +69,7 @@ fn deploy(lab: &SshLab, page: &TutorialPage, network: Network) -> Result<()> {
     }
     ensure_contains(&lab.deploy("--dry-run")?, &["matches the file"])?;
 
-    type_in(lab, &format!("raftsman image load '{}' --tag busybox:1.37", busybox_archive().display()))?;
+    type_in(lab, &format!("raftsman image load '{}' --tag busybox:1.37", busybox_archive()?.display()))?;
     type_in(lab, page.check_network).map(drop)
 }
 

@@ -2,6 +2,7 @@
 
 use super::workload::NAME;
 use crate::cluster::Cluster;
+use crate::environment::image_archive;
 use crate::faults::{Fault as _, PowerCut};
 use crate::lab::{Lab, run};
 use anyhow::{Context, Result, bail, ensure};
@@ -44,11 +45,10 @@ impl Testbed {
     }
 
     fn up(&self, image: &str) -> Result<()> {
-        let all = PathBuf::from(std::env::var_os("RAFTSMAN_IMAGES").context("RAFTSMAN_IMAGES is not set")?);
+        let archive = image_archive(image)?;
         let no_images = tempfile::tempdir()?;
         self.lab.up(no_images.path(), true)?;
 
-        let archive = all.join(format!("{image}.tar"));
         self.lab.raftsman(&format!("up --name {} --no-sample --image {}", self.cluster().name, archive.display()))?;
         self.lab.hosts().try_for_each(|host| self.lab.disks.sync(host))
     }

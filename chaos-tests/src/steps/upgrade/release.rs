@@ -1,8 +1,8 @@
 //! One side of an upgrade: a binary, and the commands that start hosts with it.
 
 use crate::cluster::{Cluster, CommandOutput};
+use crate::environment::busybox_archive;
 use crate::steps::local::binary_path;
-use crate::steps::registry::busybox_archive;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use std::path::Path;

@@ -5,7 +5,7 @@ use super::early_defaults::EarlyDefaults;
 use super::release::Release;
 use super::{FEATURE_LEVEL, TIMEOUT, hosts};
 use crate::cluster::Cluster;
-use crate::steps::registry::busybox_archive;
+use crate::environment::busybox_archive;
 use anyhow::{Context, Result};
 
 /// The old release fills a cluster and takes a backup. The new one starts on its directories, and then restores the backup.
