@@ -364,6 +364,25 @@ impl Cluster {
         }
     }
 
+    /// Like [`Self::wait`], but polls until `attempt` succeeds, and returns its value.
+    ///
+    /// # Errors
+    /// On timeout; the error includes `description` and the last failure.
+    pub fn wait_for<T>(
+        &self,
+        description: &str,
+        timeout: Duration,
+        mut attempt: impl FnMut() -> Result<T>,
+    ) -> Result<T> {
+        let mut value = None;
+        self.wait(description, timeout, || {
+            value = Some(attempt()?);
+            Ok(true)
+        })?;
+
+        value.with_context(|| description.to_owned())
+    }
+
     /// Waits until these masters are ready.
     ///
     /// # Errors

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const CGROUP_V1_BLKIO: &str = "/sys/fs/cgroup/blkio";
 /// The longest that a master takes to exit after its store has failed.
@@ -53,14 +53,14 @@ impl DiskFault {
 
     /// A master whose disk was full may still be shutting down, and a start would mistake it for running.
     fn await_ready_or_exit(&self, lab: &Lab) {
-        let deadline = Instant::now() + SHUTDOWN_TIMEOUT;
         let is_ready = || {
             let output = lab.cluster.kubectl_at(&self.host, &["get", "--raw", "/readyz", "--request-timeout=2s"]);
             output.and_then(|output| output.ok()).is_ok()
         };
-        while self.host.starts_with('m') && Instant::now() < deadline && lab.pid(&self.host).is_some() && !is_ready() {
-            std::thread::sleep(Duration::from_millis(200));
-        }
+        let is_decided = || Ok(!self.host.starts_with('m') || lab.pid(&self.host).is_none() || is_ready());
+
+        // A master may stay unready because of another fault.
+        let _ = lab.cluster.wait("the master is ready or has exited", SHUTDOWN_TIMEOUT, is_decided);
     }
 
     /// Recovers as an administrator would: kills the process, remounts the disk and restarts the host.

@@ -9,7 +9,7 @@ use raftsman_local::plan::check_name;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Timeout for a killed process to exit.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(20);
@@ -231,14 +231,9 @@ impl Lab {
     /// # Errors
     /// On timeout.
     pub fn wait_for_exit(&self, host: &str, pid: Option<i32>) -> Result<()> {
-        let deadline = Instant::now() + EXIT_TIMEOUT;
-        while pid.is_some() && self.pid(host) == pid {
-            if Instant::now() > deadline {
-                bail!("the process of {host} did not exit within {} s", EXIT_TIMEOUT.as_secs());
-            }
-            std::thread::sleep(Duration::from_millis(10));
-        }
-        Ok(())
+        let has_exited = || Ok(pid.is_none() || self.pid(host) != pid);
+
+        self.cluster.wait(&format!("the process of {host} exits"), EXIT_TIMEOUT, has_exited).map(drop)
     }
 
     /// The init processes of a node's containers.

@@ -184,10 +184,8 @@ pub fn aggregated_api(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.k("wait --for=condition=Available apiservice/v1.lab.example.com --timeout=30s")?;
 
     for master in c.masters() {
-        let mut user = String::new();
-        c.wait(&format!("{master} serves the aggregated group"), TIMEOUT, || {
-            user = c.kubectl_at(master, &["get", "askers", "me", "-ojsonpath={.user}"])?.ok()?;
-            Ok(true)
+        let user = c.wait_for(&format!("{master} serves the aggregated group"), TIMEOUT, || {
+            c.kubectl_at(master, &["get", "askers", "me", "-ojsonpath={.user}"])?.ok()
         })?;
         ensure!(
             !user.is_empty() && !user.starts_with("raftsman:master"),

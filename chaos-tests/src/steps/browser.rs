@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Timeout for a page to show something. It is generous because the browser competes with all other tests for CPU.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -34,6 +34,7 @@ const ADDRESS_SUFFIX: u8 = 198;
 /// It has a network namespace of its own, because Chromium aborts all HTTP/2 requests when a link or an address changes, and
 /// other tests add and remove hosts meanwhile.
 pub(super) struct Browser {
+    cluster: Cluster,
     driver: Child,
     session: String,
 }
@@ -46,7 +47,7 @@ impl Browser {
 
         let mut driver = command.stdout(Stdio::piped()).spawn().context("chromedriver")?;
         let stdout = driver.stdout.take().context("chromedriver has no stdout")?;
-        let mut browser = Self { driver, session: String::new() };
+        let mut browser = Self { cluster: cluster.clone(), driver, session: String::new() };
 
         let mut lines = BufReader::new(stdout).lines();
         let port = loop {
@@ -144,26 +145,20 @@ impl Browser {
         failure: &str,
         is_reached: impl Fn(&str) -> bool,
     ) -> Result<Duration> {
-        let start = Instant::now();
-        loop {
+        self.cluster.wait(&format!("{selector} {failure}"), PAGE_TIMEOUT, || {
             let actual = self.text(selector)?;
-            if is_reached(&actual) {
-                return Ok(start.elapsed());
-            }
-            ensure!(start.elapsed() < PAGE_TIMEOUT, "{selector} {failure}; it shows: {actual}");
-            std::thread::sleep(Duration::from_millis(50));
-        }
+
+            ensure!(is_reached(&actual), "it shows: {actual}");
+            Ok(true)
+        })
     }
 
     fn element(&self, selector: &str) -> Result<String> {
-        let start = Instant::now();
-        loop {
-            match self.post("element", &json!({ "using": "css selector", "value": selector })) {
-                Ok(reference) => return Ok(reference[ELEMENT_KEY].as_str().context("no element")?.to_owned()),
-                Err(error) if start.elapsed() > PAGE_TIMEOUT => return Err(error),
-                Err(_) => std::thread::sleep(Duration::from_millis(50)),
-            }
-        }
+        let query = json!({ "using": "css selector", "value": selector });
+        let reference =
+            self.cluster.wait_for(&format!("{selector} exists"), PAGE_TIMEOUT, || self.post("element", &query))?;
+
+        Ok(reference[ELEMENT_KEY].as_str().context("no element")?.to_owned())
     }
 
     /// Waits for the element and clicks it.

@@ -29,11 +29,7 @@ impl CounterPod {
         let name = self.name;
         let last = || -> Result<u64> { c.k(&format!("logs {name} --tail=1"))?.trim().parse().context("the last line") };
 
-        let mut current = 0;
-        c.wait("the log is readable again", TIMEOUT, || {
-            current = last()?;
-            Ok(true)
-        })?;
+        let current = c.wait_for("the log is readable again", TIMEOUT, last)?;
         c.wait(&format!("{name} counts past {current}"), TIMEOUT, || Ok(last()? > current))?;
 
         let numbers: Vec<u64> = c.k(&format!("logs {name}"))?.lines().filter_map(|line| line.parse().ok()).collect();

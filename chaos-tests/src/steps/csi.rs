@@ -7,7 +7,7 @@ use crate::csi_driver::{CsiDriver, DRIVER_NAME};
 use crate::measurements::Measurements;
 use crate::steps::BUSYBOX;
 use crate::steps::concurrent::run_concurrently;
-use anyhow::{Result, ensure};
+use anyhow::{Result, anyhow, ensure};
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -87,13 +87,11 @@ fn attach(c: &Cluster, volume: &str, node: &str) -> Result<()> {
         "jsonpath={range .items[*]}{.metadata.name}={.spec.source.persistentVolumeName}={.spec.nodeName};{end}";
     let list = || c.kubectl(&["get", "volumeattachments", "-o", jsonpath])?.ok();
 
-    let mut name = String::new();
     let suffix = format!("={volume}={node}");
-    c.wait(&format!("a VolumeAttachment exists for {volume} on {node}"), TIMEOUT, || {
+    let name = c.wait_for(&format!("a VolumeAttachment exists for {volume} on {node}"), TIMEOUT, || {
         let all = list()?;
         let attachment = all.split(';').find_map(|item| item.strip_suffix(&suffix));
-        attachment.unwrap_or_default().clone_into(&mut name);
-        Ok(!name.is_empty())
+        attachment.map(str::to_owned).ok_or_else(|| anyhow!("there are only: {all}"))
     })?;
 
     let patch = r#"{"status":{"attached":true}}"#;

@@ -64,18 +64,11 @@ impl OutputWatcher {
         from: Instant,
         matches: impl Fn(&str) -> bool,
     ) -> Result<Instant> {
-        let mut seen_at = None;
-        c.wait(description, timeout, || {
-            seen_at = self.first(from, &matches);
-            anyhow::ensure!(
-                seen_at.is_some(),
-                "seen last: {:?}",
-                self.lines().iter().rev().take(5).collect::<Vec<_>>()
-            );
-            Ok(true)
-        })?;
+        c.wait_for(description, timeout, || {
+            let last_lines = || format!("seen last: {:?}", self.lines().iter().rev().take(5).collect::<Vec<_>>());
 
-        seen_at.context("not seen")
+            self.first(from, &matches).with_context(last_lines)
+        })
     }
 }
 

@@ -432,10 +432,5 @@ fn address(c: &Cluster, port: u16) -> Result<SocketAddr> {
 }
 
 fn query(c: &Cluster, port: u16, sql: &str) -> Result<Vec<String>> {
-    let mut rows = Vec::new();
-    c.wait("PostgreSQL answers", TIMEOUT, || {
-        rows = Connection::open(address(c, port)?)?.query(sql)?;
-        Ok(true)
-    })?;
-    Ok(rows)
+    c.wait_for("PostgreSQL answers", TIMEOUT, || Connection::open(address(c, port)?)?.query(sql))
 }

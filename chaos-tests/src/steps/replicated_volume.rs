@@ -54,17 +54,17 @@ impl Writer {
 
     /// Waits until the StatefulSet has a pod that is not on `former_node`, and has synced a write.
     fn wait(c: &Cluster, former_node: &str) -> Result<Self> {
-        let mut found = None;
-        c.wait("the writer syncs", TIMEOUT, || {
+        c.wait_for("the writer syncs", TIMEOUT, || {
             let node = c.field("pod ledger-0", ".spec.nodeName")?;
             let uid = c.field("pod ledger-0", ".metadata.uid")?;
 
             let log = c.dir().join(&node).join(format!("var/log/pods/default_ledger-0_{uid}/c/0.log"));
-            let writer = found.insert(Self { node, log });
-            Ok(writer.node != former_node && writer.last("synced").is_ok())
-        })?;
+            let writer = Self { node, log };
+            ensure!(writer.node != former_node, "the pod is still on {former_node}");
 
-        found.context("there is no writer")
+            writer.last("synced")?;
+            Ok(writer)
+        })
     }
 
     /// Only the pod's first container counts, which exits at its first failed write.

@@ -146,11 +146,7 @@ impl RowWriter {
 
     fn query(&self, c: &Cluster, sql: &str) -> Result<Vec<String>> {
         let address = *self.addresses.first().context("no nodes")?;
-        let mut rows = Vec::new();
-        c.wait(&format!("{} answers", self.database.name()), TIMEOUT, || {
-            rows = self.database.connect(address)?(sql)?;
-            Ok(true)
-        })?;
-        Ok(rows)
+
+        c.wait_for(&format!("{} answers", self.database.name()), TIMEOUT, || self.database.connect(address)?(sql))
     }
 }

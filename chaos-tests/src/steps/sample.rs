@@ -39,11 +39,8 @@ impl Visitor<'_> {
     /// there.
     fn visit(&mut self, node: &str) -> Result<()> {
         let url = format!("http://{}:30001/", self.c.address(node)?);
-        let mut text = String::new();
-        self.c.wait(&format!("the sample responds through {node}"), Duration::from_secs(60), || {
-            text = self.c.http(&url)?;
-            Ok(true)
-        })?;
+        let description = format!("the sample responds through {node}");
+        let text = self.c.wait_for(&description, Duration::from_secs(60), || self.c.http(&url))?;
 
         let page = Page::parse(text)?;
         ensure!(page.ids.len() as u64 == page.visits.min(10), "the rows and the count differ: {}", page.text);

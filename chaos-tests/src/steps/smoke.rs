@@ -43,11 +43,11 @@ fn deploy_sample(cluster: &Cluster, _: &mut Measurements) -> Result<()> {
 fn kill_leader(cluster: &Cluster, _: &mut Measurements) -> Result<()> {
     write_marker(cluster, "before-kill")?;
 
-    let leader = wait_for(cluster, "there is a leader", || cluster.leader())?;
+    let leader = cluster.wait_for("there is a leader", TIMEOUT, || cluster.leader())?;
     cluster.host("kill", &leader)?;
 
     let survivors: Vec<&str> = cluster.masters().into_iter().filter(|master| *master != leader).collect();
-    wait_for(cluster, "another master leads", || {
+    cluster.wait_for("another master leads", TIMEOUT, || {
         ensure!(cluster.leader()? != leader, "{leader} is still the leader");
         Ok(())
     })?;
@@ -63,7 +63,7 @@ fn lose_node(cluster: &Cluster, _: &mut Measurements) -> Result<()> {
     wait_for_copies(cluster)?;
     let rows = read_rows(cluster)?;
 
-    let victim = wait_for(cluster, "the database is ready", || {
+    let victim = cluster.wait_for("the database is ready", TIMEOUT, || {
         ready_pod_nodes(cluster, "app=mysql")?.pop().context("no pod is")
     })?;
     cluster.host("kill", &victim)?;
@@ -117,7 +117,7 @@ fn up(cluster: &Cluster, flags: &str) -> Result<String> {
 fn find_volume(cluster: &Cluster) -> Result<Option<String>> {
     let list = || cluster.raftsman("get pvc -o jsonpath={.items[*].spec.volumeName}")?.ok();
 
-    Ok(wait_for(cluster, "the claims are listed", list)?.split_whitespace().next().map(str::to_owned))
+    Ok(cluster.wait_for("the claims are listed", TIMEOUT, list)?.split_whitespace().next().map(str::to_owned))
 }
 
 /// A volume survives the loss of a node only if its other copies are healthy.
@@ -129,7 +129,7 @@ fn wait_for_copies(cluster: &Cluster) -> Result<()> {
 
 /// A row has the time of its visit, so an empty database cannot get the same rows again.
 fn read_rows(cluster: &Cluster) -> Result<BTreeSet<String>> {
-    let rows = wait_for(cluster, "the database responds", || {
+    let rows = cluster.wait_for("the database responds", TIMEOUT, || {
         let pod = cluster.ready_pods("app=mysql")?.pop().context("no pod is ready")?;
         let client = format!("exec -i {pod} -- mariadb --no-defaults -h127.0.0.1 -p123456 --skip-column-names");
 
@@ -176,25 +176,17 @@ fn ready_pod_nodes(cluster: &Cluster, selector: &str) -> Result<Vec<String>> {
 
 fn write_marker(cluster: &Cluster, value: &str) -> Result<()> {
     let manifest = format!("apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: marker}}\ndata: {{value: {value}}}\n");
-    wait_for(cluster, "a write is acknowledged", || cluster.raftsman_with("apply -f -", &manifest)?.ok()).map(drop)
+    cluster
+        .wait_for("a write is acknowledged", TIMEOUT, || cluster.raftsman_with("apply -f -", &manifest)?.ok())
+        .map(drop)
 }
 
 /// Checks each master's first response: a master may be unavailable for a while, but must never return a stale value.
 fn check_marker(cluster: &Cluster, masters: &[&str], expected: &str) -> Result<()> {
     for master in masters {
         let read = || cluster.field_at(master, "configmap marker", ".data.value");
-        let marker = wait_for(cluster, &format!("{master} responds"), read)?;
+        let marker = cluster.wait_for(&format!("{master} responds"), TIMEOUT, read)?;
         ensure!(marker == expected, "{master} returned the marker {marker:?}, expected {expected:?}");
     }
     Ok(())
-}
-
-/// Returns the first successful result of `attempt`.
-fn wait_for<T>(cluster: &Cluster, description: &str, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
-    let mut result = None;
-    cluster.wait(description, TIMEOUT, || {
-        result = Some(attempt()?);
-        Ok(true)
-    })?;
-    result.with_context(|| description.to_owned())
 }

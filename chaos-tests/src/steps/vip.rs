@@ -187,10 +187,12 @@ fn failover_round(
     heal: impl Fn(&str) -> Result<()>,
 ) -> Result<()> {
     // The leader may have changed while the previous fault was healed.
-    let mut leader = String::new();
-    c.wait("the leader holds the virtual IP", TIMEOUT, || {
-        leader = c.leader()?;
-        Ok(vip_holder(c)? == leader)
+    let leader = c.wait_for("the leader holds the virtual IP", TIMEOUT, || {
+        let leader = c.leader()?;
+        let holder = vip_holder(c)?;
+
+        ensure!(holder == leader, "{leader} leads, but {holder} holds it");
+        Ok(leader)
     })?;
     let address = vip_address(c)?;
     ensure!(has_address(c, &leader, &address)?, "{address} responds, but is not assigned to the leader {leader}");

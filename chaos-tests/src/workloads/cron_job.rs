@@ -11,6 +11,7 @@ use std::time::{Duration, SystemTime};
 
 /// Counted from when all faults are healed.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(90);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 pub(super) struct CronJob {
     log_dir: PodLogDir,
@@ -31,6 +32,15 @@ impl CronJob {
 /// The scheduled minute of a Job, from the suffix of its name.
 fn minute_of(job: &Value) -> Option<u64> {
     job["metadata"]["name"].as_str()?.strip_prefix("cron-")?.parse().ok()
+}
+
+/// The Jobs of all minutes up to `last`.
+async fn jobs_until(c: &Context, last: u64) -> Result<Vec<Value>> {
+    let path = format!("/apis/batch/v1/namespaces/{NAMESPACE}/jobs?labelSelector=app%3Dcron");
+    let mut created = c.get_from_any_master(&path).await?["items"].as_array().cloned().unwrap_or_default();
+
+    created.retain(|job| minute_of(job).is_some_and(|minute| minute <= last));
+    Ok(created)
 }
 
 #[async_trait]
@@ -61,16 +71,11 @@ impl Workload for CronJob {
         let first = self.created.lock().as_secs() / 60 + 1;
         let last = now.as_secs() / 60;
 
-        let path = format!("/apis/batch/v1/namespaces/{NAMESPACE}/jobs?labelSelector=app%3Dcron");
-        let created = loop {
-            let mut created = c.get_from_any_master(&path).await?["items"].as_array().cloned().unwrap_or_default();
-            created.retain(|job| minute_of(job).is_some_and(|minute| minute <= last));
+        let is_finished = |created: &Vec<Value>| {
             let has_last = last < first || created.iter().any(|job| minute_of(job) == Some(last));
-            if has_last && created.iter().all(jobs::is_complete) || c.now() >= at + FINISH_TIMEOUT {
-                break created;
-            }
-            tokio::time::sleep(Duration::from_millis(300)).await;
+            has_last && created.iter().all(jobs::is_complete)
         };
+        let created = c.sample_until(FINISH_TIMEOUT, POLL_INTERVAL, || jobs_until(c, last), is_finished).await?;
 
         let minute = |minute: u64| CronTick {
             at: at.saturating_sub(now.saturating_sub(Duration::from_secs(minute * 60))),

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 /// Counted from when all faults are healed.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 pub(super) struct DaemonSet;
 
@@ -60,14 +61,10 @@ impl Workload for DaemonSet {
     }
 
     async fn finish(&self, c: &Context) -> Result<()> {
-        let deadline = c.now() + FINISH_TIMEOUT;
-        loop {
-            let daemons = ready_pods_per_node(c).await?;
-            if daemons.values().all(|count| *count == 1) || c.now() >= deadline {
-                c.record.lock().daemon_pods = daemons;
-                return Ok(());
-            }
-            tokio::time::sleep(Duration::from_millis(300)).await;
-        }
+        let has_one_each = |daemons: &BTreeMap<String, usize>| daemons.values().all(|count| *count == 1);
+        let daemons = c.sample_until(FINISH_TIMEOUT, POLL_INTERVAL, || ready_pods_per_node(c), has_one_each).await?;
+
+        c.record.lock().daemon_pods = daemons;
+        Ok(())
     }
 }

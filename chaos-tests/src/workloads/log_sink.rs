@@ -129,22 +129,23 @@ impl Workload for LogSink {
     }
 
     async fn finish(&self, c: &Context) -> Result<()> {
-        let deadline = c.now() + DELIVERY_TIMEOUT;
-        loop {
-            let cluster = c.cluster.clone();
-            let opensearch = self.opensearch;
-            let at = c.now();
-            let result = tokio::task::spawn_blocking(move || read_lines(&cluster, opensearch)).await?;
-            let error = result.as_ref().err().map(|error| format!("{error:#}"));
-            let shipped = LogSearch { at, ended: c.now(), fault: None, found: result.unwrap_or_default(), error };
+        let is_complete = |shipped: &LogSearch| require_shipped(&c.record.lock(), shipped).is_ok();
+        let shipped =
+            c.sample_until(DELIVERY_TIMEOUT, POLL_INTERVAL, || search(c, self.opensearch), is_complete).await?;
 
-            if at >= deadline || require_shipped(&c.record.lock(), &shipped).is_ok() {
-                c.record.lock().shipped_lines = Some(shipped);
-                return Ok(());
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
+        c.record.lock().shipped_lines = Some(shipped);
+        Ok(())
     }
+}
+
+async fn search(c: &Context, opensearch: SocketAddr) -> Result<LogSearch> {
+    let cluster = c.cluster.clone();
+    let at = c.now();
+
+    let result = tokio::task::spawn_blocking(move || read_lines(&cluster, opensearch)).await?;
+    let error = result.as_ref().err().map(|error| format!("{error:#}"));
+
+    Ok(LogSearch { at, ended: c.now(), fault: None, found: result.unwrap_or_default(), error })
 }
 
 #[cfg(test)]

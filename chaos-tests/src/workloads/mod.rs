@@ -273,6 +273,28 @@ impl Context {
         }
     }
 
+    /// Repeats `sample` until its result is settled or `timeout` has passed, and returns the last result for a check to
+    /// judge. One sample starts after the timeout, because a sample may itself outlast the remaining time.
+    pub async fn sample_until<T, F: Future<Output = Result<T>>>(
+        &self,
+        timeout: Duration,
+        interval: Duration,
+        sample: impl Fn() -> F,
+        is_settled: impl Fn(&T) -> bool,
+    ) -> Result<T> {
+        let deadline = self.now() + timeout;
+
+        loop {
+            let is_last = self.now() >= deadline;
+            let result = sample().await?;
+            if is_last || is_settled(&result) {
+                return Ok(result);
+            }
+
+            tokio::time::sleep(interval).await;
+        }
+    }
+
     /// Pauses between two operations that take much CPU time.
     pub async fn think(&self, duration: Duration) {
         self.pause(duration * self.think_time_factor).await;

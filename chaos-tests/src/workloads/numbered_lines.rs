@@ -176,18 +176,19 @@ impl Workload for NumberedLines {
         let files = c.log_dir.read(c.uptime()).into_iter().filter(|(file, _)| file.starts_with(NAME));
         c.record.lock().numbered_lines = files.flat_map(|(_, lines)| lines).collect();
 
-        let deadline = c.now() + FINAL_SEARCH_TIMEOUT;
-        loop {
-            let search = search(c, None).await?;
-            let is_last = search.at >= deadline || require_retained(&c.record.lock(), &search).is_ok();
-            record_search(c, search);
-
-            if is_last {
-                return Ok(());
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
+        c.sample_until(FINAL_SEARCH_TIMEOUT, POLL_INTERVAL, || finds_all(c), |is_complete: &bool| *is_complete)
+            .await
+            .map(drop)
     }
+}
+
+/// Records a search, and returns whether it found every line that must be retained.
+async fn finds_all(c: &Context) -> Result<bool> {
+    let search = search(c, None).await?;
+    let is_complete = require_retained(&c.record.lock(), &search).is_ok();
+
+    record_search(c, search);
+    Ok(is_complete)
 }
 
 #[cfg(test)]

@@ -212,23 +212,24 @@ impl Workload for Status {
     async fn finish(&self, c: &Context) -> Result<()> {
         delete_deployment(c).await?;
 
-        let deadline = c.now() + CLEAR_TIMEOUT;
-        loop {
-            let mut samples = ask_all(c).await;
+        let is_clear = |samples: &Vec<StatusSample>| {
+            samples.iter().all(|sample| sample.is_cluster_clear && sample.unready_workloads.is_empty())
+        };
+        let samples = c.sample_until(CLEAR_TIMEOUT, SAMPLE_INTERVAL, || ask_after_recovery(c), is_clear).await?;
 
-            // Whether a workload recovers is another invariant's concern. Until it does, it is rightly listed.
-            for workload in unready::read(c, 0).await.unwrap_or_default() {
-                for sample in &mut samples {
-                    sample.unready_workloads.remove(&workload.name);
-                }
-            }
-            let is_clear = samples.iter().all(|sample| sample.is_cluster_clear && sample.unready_workloads.is_empty());
+        c.record.lock().final_status = samples;
+        Ok(())
+    }
+}
 
-            if is_clear || c.now() >= deadline {
-                c.record.lock().final_status = samples;
-                return Ok(());
-            }
-            tokio::time::sleep(SAMPLE_INTERVAL).await;
+async fn ask_after_recovery(c: &Context) -> Result<Vec<StatusSample>> {
+    let mut samples = ask_all(c).await;
+
+    // Whether a workload recovers is another invariant's concern. Until it does, it is rightly listed.
+    for workload in unready::read(c, 0).await.unwrap_or_default() {
+        for sample in &mut samples {
+            sample.unready_workloads.remove(&workload.name);
         }
     }
+    Ok(samples)
 }

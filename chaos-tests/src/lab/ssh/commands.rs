@@ -48,7 +48,7 @@ impl SshLab {
 
     /// Polls until `check` succeeds.
     pub fn wait(&self, description: &str, timeout: Duration, check: impl Fn() -> Result<()>) -> Result<()> {
-        self.cluster.wait(description, timeout, || check().map(|()| true)).map(drop)
+        self.cluster.wait_for(description, timeout, check)
     }
 
     pub fn wait_for_success(&self, line: &str, timeout: Duration) -> Result<()> {

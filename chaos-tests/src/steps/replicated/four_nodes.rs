@@ -60,13 +60,7 @@ struct Layout {
 impl Layout {
     /// Waits until the pod runs on three healthy copies, and no other node of the cluster keeps one.
     fn wait(testbed: &Testbed) -> Result<Self> {
-        let mut layout = None;
-        testbed.cluster().wait("the volume is in use, with exactly three copies", TIMEOUT, || {
-            layout = Some(Self::read(testbed)?);
-            Ok(true)
-        })?;
-
-        layout.context("no layout was read")
+        testbed.cluster().wait_for("the volume is in use, with exactly three copies", TIMEOUT, || Self::read(testbed))
     }
 
     fn read(testbed: &Testbed) -> Result<Self> {
