@@ -5,6 +5,7 @@
 //! with the address 192.0.2.254 only. Its working directory has a subdirectory for each machine's files.
 
 mod commands;
+mod lab_dir;
 mod machine;
 mod network;
 
@@ -14,12 +15,12 @@ pub use network::{M1, M2, M3, MACHINES, Network, PUBLIC_PREFIX};
 
 use crate::cluster::{Cluster, CommandOutput};
 use anyhow::{Context, Result, ensure};
+use lab_dir::LabDir;
 use machine::Machine;
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
-use tempfile::TempDir;
 
 /// The bridge has a fixed MAC address, because it would otherwise take that of a machine's link, which comes and goes.
 const WORKSTATION_SCRIPT: &str = "ip link set lo up
@@ -40,13 +41,13 @@ pub struct SshLab {
     machines: BTreeMap<u8, Machine>,
     network: Network,
     delay_line: Option<Child>,
-    dir: TempDir,
+    dir: LabDir,
 }
 
 impl SshLab {
     /// Starts the workstation, with the SSH key `client` and the file `ssh_config`, and no machine.
     pub fn new(c: &Cluster) -> Result<Self> {
-        let dir = tempfile::Builder::new().prefix("raftsman-ssh-").tempdir_in("/var/tmp")?;
+        let dir = LabDir::create()?;
 
         let mut unshare = Command::new("unshare");
         unshare.args(["--net", "--mount", "sh", "-ec", WORKSTATION_SCRIPT]).current_dir(dir.path());
