@@ -9,11 +9,13 @@
 //! This cannot catch:
 //!
 //! - A path that is right for another type, where the type is not known. Any parameter may be of any type, so a single field
-//!   name passes there if some type has it.
+//!   name passes there if some type has it, and so does a path that lacks its leading `spec.`.
+//! - There too, any name below a field that is a map in some type, such as `resources` or `selector`.
 //! - A path that is computed, as by `format!`, or is passed through a struct, a return value, a method of another file, or a
-//!   function whose name several files define. Such a literal is checked only if it starts with `spec.`, `status.` or
-//!   `metadata.`.
-//! - The keys in `json!`, the keys of maps such as labels, and the values of enumerations.
+//!   function whose name several files define, or is chosen by `if` or `match`. Such a literal is checked only if it starts
+//!   with `spec.`, `status.` or `metadata.`.
+//! - The keys in `json!`, the names in patterns, comparisons and serde's attributes, the keys of maps such as labels, and the
+//!   values of enumerations.
 //! - Anything below a path that `exceptions.yaml` lists.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test fails by panicking")]
@@ -182,6 +184,7 @@ fn a_mistake_is_found_in_each_form() {
         (r#"for volume in o.list("spec.volumes") { volume.has(@); }"#, "nfs", "ports"),
         (r#"o.list("spec.containers").iter().flat_map(|c| c.list("env")).any(|e| e.has(@))"#, "value", "image"),
         ("pod.has(@)", "status.podIP", "status.replicas"),
+        ("container.has(@)", "resources.limits", "resources.limts"),
     ] {
         assert_eq!(invalid_paths(&schemas, &code.replace('@', &format!("{right:?}"))), [""; 0], "{code}");
         assert_eq!(invalid_paths(&schemas, &code.replace('@', &format!("{wrong:?}"))), [wrong], "{code}");

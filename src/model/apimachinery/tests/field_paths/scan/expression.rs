@@ -11,6 +11,14 @@ use std::collections::BTreeSet;
 
 /// The types that a variable with one of these names has, if nothing else is known of it.
 const NAMED_TYPES: &[(&str, &[&str])] = &[
+    (
+        "container",
+        &[
+            "io.k8s.api.core.v1.Container",
+            "io.k8s.api.core.v1.ContainerStatus",
+            "io.k8s.api.core.v1.EphemeralContainer",
+        ],
+    ),
     ("deployment", &["io.k8s.api.apps.v1.Deployment"]),
     ("job", &["io.k8s.api.batch.v1.Job"]),
     ("node", &["io.k8s.api.core.v1.Node"]),
