@@ -105,10 +105,6 @@ def check_directory(runner: Runner, resources: list[Resource], directory: Path) 
     pending = read_directory(directory)
     definitions = used_definitions(pending)
 
-    # Reading may have outlasted the servers' idle timeouts.
-    for server in runner.servers:
-        server.disconnect()
-
     check_resources(runner, resources, pending)
 
     for start in range(0, len(definitions), CRD_BATCH_SIZE):

@@ -5,6 +5,7 @@ import json
 import ssl
 import subprocess
 import tempfile
+import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from http import HTTPStatus
@@ -16,6 +17,8 @@ from connection import Connection
 canonical_json = json.JSONEncoder(separators=(",", ":"), sort_keys=True, ensure_ascii=False, check_circular=False).encode
 
 MERGE_PATCH = "merge-patch+json"
+# Well below the 30 seconds after which raftsman closes an idle connection.
+MAX_IDLE_SECONDS = 10
 
 
 @dataclass
@@ -46,6 +49,7 @@ class Server:
         self.url = cluster["server"]
         self.context = context
         self.connection: Connection | None = None
+        self.sent_at = 0.0
 
     def disconnect(self) -> None:
         """The next request connects again."""
@@ -57,6 +61,12 @@ class Server:
         """Code 0 means that the server closed the connection, as it may after a panic."""
         encoded = b"" if body is None else canonical_json(body).encode()
         media_types = {"Content-Type": f"application/{media_type}", "Accept": f"application/{accept}"}
+
+        # A connection is idle while the other server is slow. Retrying a dropped request instead would hide a panic.
+        now = time.monotonic()
+        if now - self.sent_at > MAX_IDLE_SECONDS:
+            self.disconnect()
+        self.sent_at = now
 
         self.connection = self.connection or Connection(self.url, self.context, timeout=90)
         self.connection.write_request(method, path, self.headers | media_types, encoded)
@@ -78,10 +88,6 @@ class Server:
         """Sends a request whose result is not compared, and returns its body. Fails on any error but the tolerated code."""
         media_type = patch_type if method == "PATCH" else "json"
         response = self.send(method, path, body, media_type)
-        # A server closes its idle connection if the other one is slow.
-        if response.code == 0:
-            response = self.send(method, path, body, media_type)
-
         if response.code not in (200, 201, 202, tolerated):
             raise RuntimeError(f"{method} {self.url}{path} {json.dumps(body)}: {response.code} {response.body}")
 

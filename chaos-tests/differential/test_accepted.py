@@ -1,7 +1,9 @@
 """Tests of the accepted differences, and of their effect on each suite's result. They need no server."""
 
 import io
+import json
 import unittest
+from collections import defaultdict
 from contextlib import redirect_stderr, redirect_stdout
 from typing import Any
 from unittest.mock import patch
@@ -16,6 +18,7 @@ from accepted import FILE, AcceptedDifferences, Mismatch
 from main import FULL_RUN_REQUESTS, conclude, parse_arguments
 from pod_views import VIEWS
 from runner import Runner
+from server import MAX_IDLE_SECONDS, Server
 
 DOCUMENT = """
 intended:
@@ -214,6 +217,33 @@ class SuiteResultTest(unittest.TestCase):
 
     def test_gateway(self) -> None:
         self.check_suite(gateway, ["a", "b"], "differences_gateway.yaml", ["--cases=1"])
+
+
+class DroppedConnectionTest(unittest.TestCase):
+    def setUp(self) -> None:
+        cluster = {"server": "https://peer.test", "certificate-authority-data": ""}
+        config = {"clusters": [{"cluster": cluster}], "users": [{"user": {"token": "unused"}}]}
+        with patch("server.subprocess.check_output", return_value=json.dumps(config)), patch("server.ssl.SSLContext"):
+            self.server = Server("unused")
+
+        self.clock = self.enterContext(patch("server.time")).monotonic
+        self.clock.return_value = 0
+        self.connect = self.enterContext(patch("server.Connection"))
+        self.success = (200, defaultdict[str, list[str]](list))
+
+    def test_a_dropped_request_fails_the_run(self) -> None:
+        self.connect.return_value.read_head.side_effect = [ConnectionResetError(), self.success]
+
+        with self.assertRaisesRegex(RuntimeError, "GET https://peer.test/version null: 0"):
+            self.server.require("GET", "/version")
+
+    def test_only_an_idle_connection_is_replaced(self) -> None:
+        self.connect.return_value.read_head.return_value = self.success
+
+        for pause, connections in ((0, 1), (MAX_IDLE_SECONDS, 1), (MAX_IDLE_SECONDS, 1), (MAX_IDLE_SECONDS + 1, 2)):
+            self.clock.return_value += pause
+            self.server.require("GET", "/version")
+            self.assertEqual(self.connect.call_count, connections)
 
 
 class ResultTest(unittest.TestCase):
