@@ -30,11 +30,13 @@ skip() {
   record 0 0 1
 }
 
-# await_start DIRECTORY COMMAND...: waits until the command succeeds. The servers' logs are one level below the directory.
+# await_start DIRECTORY COMMAND...: waits until the command succeeds, or a server in the background ends. Their logs are one level
+# below the directory.
 await_start() {
-  local deadline=$((SECONDS + 300))
+  local deadline=$((SECONDS + 300)) servers
+  servers=$(jobs -pr | wc -l)
   until "${@:2}" >/dev/null 2>&1; do
-    if [ $SECONDS -gt $deadline ]; then
+    if [ $SECONDS -gt $deadline ] || [ "$(jobs -pr | wc -l)" -lt "$servers" ]; then
       tail "$1"/*/*.log >&2 || true
       fail "a server did not start: '${*:2}' still fails"
     fi
