@@ -267,14 +267,17 @@ impl Explorer<'_> {
             let step = Step { fault: FaultKind::RollingRestart, ..Step::default() };
             let candidates = injector.candidates(&step, None).await?;
             let allowed = candidates.iter().filter(|candidate| candidate.objection.is_none());
-            let workloads: BTreeSet<_> =
-                allowed.flat_map(|candidate| &candidate.pods).map(|pod| pod.workload()).collect();
+            let pods: Vec<_> = allowed.flat_map(|candidate| &candidate.pods).cloned().collect();
+            let workloads: BTreeSet<_> = pods.iter().map(|pod| pod.workload()).collect();
 
             for workload in &workloads {
                 maintenance::restart(&injector.inventory, workload).await?;
                 let rollout = maintenance::wait_for_rollout(&injector.inventory, workload);
                 interrupt.or_cancel(rollout).await.context("the run was interrupted")??;
             }
+
+            let termination = maintenance::wait_for_termination(&injector.testbed.api, &pods);
+            interrupt.or_cancel(termination).await.context("the run was interrupted")??;
             self.session.settle(RECOVERY_TIMEOUT).await?;
         }
         self.check_baseline().await

@@ -225,15 +225,20 @@ impl FaultInjector {
             return Ok(());
         }
 
+        let api = &self.testbed.api;
         let end = tokio::time::sleep(step.length());
         match &candidate.target {
-            FaultTarget::Rollout(workload) => return maintenance::wait_for_rollout(&self.inventory, workload).await,
-            FaultTarget::Drain(_) => maintenance::evict(&self.testbed.api, &candidate.pods, step.length()).await?,
-            _ => {}
+            FaultTarget::Rollout(workload) => maintenance::wait_for_rollout(&self.inventory, workload).await?,
+            FaultTarget::Drain(_) => {
+                maintenance::evict(api, &candidate.pods, step.length()).await?;
+                end.await;
+            }
+            _ if step.fault.is_instant() => {}
+            _ => end.await,
         }
 
-        if !step.fault.is_instant() {
-            end.await;
+        if step.fault.is_graceful() {
+            maintenance::wait_for_termination(api, &candidate.pods).await?;
         }
         Ok(())
     }

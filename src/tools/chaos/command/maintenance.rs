@@ -2,7 +2,7 @@
 
 use super::inventory::{Inventory, OwnedPod};
 use super::reference::Reference;
-use anyhow::ensure;
+use anyhow::{Context, anyhow, ensure};
 use http::Method;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_api::fencing::{has_grant, has_identity};
@@ -12,6 +12,8 @@ use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const ROLLOUT_TIMEOUT: Duration = Duration::from_secs(600);
+/// Beyond a pod's grace period. Another fault may keep its node or the masters down meanwhile.
+const TERMINATION_MARGIN: Duration = Duration::from_secs(600);
 const MERGE_PATCH: &str = "application/merge-patch+json";
 
 /// A forced deletion would let the replacement of a pod with an identity start while the old one still writes.
@@ -75,6 +77,7 @@ pub async fn restart(inventory: &Inventory, workload: &Reference) -> anyhow::Res
     Ok(())
 }
 
+/// The old pods may still be terminating afterwards; see [`wait_for_termination`].
 pub async fn wait_for_rollout(inventory: &Inventory, workload: &Reference) -> anyhow::Result<()> {
     let start = Instant::now();
     while !inventory.read(workload).await.is_ok_and(|object| is_rolled_out(&object)) {
@@ -101,9 +104,61 @@ fn is_rolled_out(workload: &Value) -> bool {
         && status("updatedReplicas") >= desired - held_back
 }
 
+/// Waits until those of the pods that are being deleted have stopped.
+///
+/// Workloads stop counting a pod when its deletion begins. It may serve through a long `preStop` hook, and its clients
+/// notice the loss only then.
+pub async fn wait_for_termination(api: &Cluster, pods: &[OwnedPod]) -> anyhow::Result<()> {
+    let start = Instant::now();
+
+    for pod in pods {
+        let grace_seconds = pod.object["spec"]["terminationGracePeriodSeconds"].as_u64().unwrap_or_default();
+        let timeout = Duration::from_secs(grace_seconds).saturating_add(TERMINATION_MARGIN);
+
+        while let Err(error) = check_not_stopping(api, pod).await {
+            if start.elapsed() >= timeout {
+                let name = pod.qualified_name();
+                return Err(error).context(format!("pod {name} did not stop in {} s", timeout.as_secs()));
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+    Ok(())
+}
+
+async fn check_not_stopping(api: &Cluster, pod: &OwnedPod) -> anyhow::Result<()> {
+    match api.read(&pod.path()).await {
+        Ok(current) if is_stopping(pod, &current) => Err(anyhow!("it is still terminating; check node {}", pod.node())),
+        Err(error) if error.code() != Some(404) => Err(error.into()),
+        _ => Ok(()),
+    }
+}
+
+/// `current` is the object that has the pod's name now.
+fn is_stopping(pod: &OwnedPod, current: &Value) -> bool {
+    let current = OwnedPod { object: current.clone(), owners: Vec::new() };
+
+    current.uid() == pod.uid() && current.is_terminating() && !current.is_finished()
+}
+
 #[cfg(test)]
 mod tests {
+    use super::super::inventory::test_pod;
     use super::*;
+
+    #[test]
+    fn a_deleted_pod_is_awaited_until_its_containers_have_ended() {
+        let pod = test_pod("web", "a", "n1");
+        let mut current = pod.object.clone();
+        assert!(!is_stopping(&pod, &current), "a budget or a partition spared it");
+
+        current["metadata"]["deletionTimestamp"] = json!("2027-01-01T00:00:00Z");
+        assert!(is_stopping(&pod, &current), "its preStop hook runs");
+        assert!(!is_stopping(&test_pod("web", "b", "n1"), &current), "another pod has taken its name");
+
+        current["status"]["phase"] = json!("Succeeded");
+        assert!(!is_stopping(&pod, &current), "only a finalizer keeps it");
+    }
 
     #[test]
     fn a_pod_with_an_identity_is_never_deleted_by_force() -> anyhow::Result<()> {
