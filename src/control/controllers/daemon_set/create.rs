@@ -36,7 +36,9 @@ pub(super) fn backoff(ctx: &SyncContext<'_>, (object, pod): &SummarizedPod<'_>) 
 }
 
 /// Creates the pod for a node on which `failures` pods have failed before.
-pub(super) fn pod(ctx: &SyncContext<'_>, node: &str, failures: u32, salt: u64) -> Vec<Action> {
+pub(super) fn pod(ctx: &SyncContext<'_>, node: &str, failures: u32) -> Vec<Action> {
+    // Each new pod is a slow-start chain of its own, so the salts of one plan differ.
+    let salt = ctx.plan.slow_start.len() as u64;
     let prefix = format!("{}-", ctx.subject.name());
     let Some(key) = pods::free_key(ctx.view, ctx.now, ctx.subject.namespace(), &prefix, salt) else {
         return Vec::new();

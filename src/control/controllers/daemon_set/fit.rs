@@ -103,7 +103,7 @@ fn matches_labels(spec: &PodSpec, node: &Object) -> bool {
     node_affinity::matches_node(None, spec.affinity.as_ref(), node.key.name(), &labels)
 }
 
-/// The taints of a Node. Kept with it, because a plan may check all nodes.
+/// The taints of a Node. Kept with it, because every DaemonSet checks it.
 #[derive(Deserialize)]
 struct PartialNode {
     spec: Option<PartialNodeSpec>,

@@ -5,19 +5,19 @@ use super::{SyncContext, create, update};
 use raftsman_reconciler::pod_summary::{Phase, SummarizedPod};
 use raftsman_reconciler::{Action, pods};
 
-/// Creates and deletes pods on all nodes. Returns true if it planned anything; a rolling update must then wait.
+/// Creates and deletes pods. Returns true if it planned anything; a rolling update must then wait.
 pub(super) fn manage(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>) -> bool {
     let before = ctx.plan.all_chains().count();
     let surge_enabled = update::is_surge_enabled(ctx);
     let limit = pods::burst_limit(&ctx.subject);
 
-    for (salt, (node, state)) in nodes.iter().enumerate() {
+    for (node, state) in &nodes.visited {
         if ctx.plan.all_chains().count() - before >= limit {
             // These writes trigger the next plan.
             break;
         }
         if state.fit.should_continue {
-            sync_node(ctx, node, state, surge_enabled, salt as u64);
+            sync_node(ctx, node, state, surge_enabled);
         } else {
             // Pods bound to a deleted node are left to the pod garbage collector.
             let unwanted = state.pods.iter().filter(|(_, pod)| state.exists || !pod.bound);
@@ -31,7 +31,7 @@ pub(super) fn manage(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>) -> bool 
 }
 
 /// Deletes the terminated and excess pods of an eligible node, and creates a missing one.
-fn sync_node(ctx: &mut SyncContext<'_>, node: &str, state: &NodeState<'_>, surge_enabled: bool, salt: u64) {
+fn sync_node(ctx: &mut SyncContext<'_>, node: &str, state: &NodeState<'_>, surge_enabled: bool) {
     let mut running: Vec<SummarizedPod<'_>> = Vec::new();
     let mut actions: Vec<Action> = Vec::new();
     let mut failures = 0;
@@ -61,7 +61,7 @@ fn sync_node(ctx: &mut SyncContext<'_>, node: &str, state: &NodeState<'_>, surge
     // Without surge, the next pod is created only after the previous one is gone.
     let terminating = !surge_enabled && state.pods.iter().any(|(object, _)| object.meta.deleting);
     if running.is_empty() && state.fit.should_run && !backing_off && !terminating {
-        actions.extend(create::pod(ctx, node, failures, salt));
+        actions.extend(create::pod(ctx, node, failures));
         return ctx.plan.push_slow_start(actions);
     }
 

@@ -6,6 +6,7 @@ mod create;
 mod fit;
 mod manage;
 mod node_pods;
+mod set_index;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -14,17 +15,22 @@ mod update;
 use crate::history;
 use fit::NodeMatcher;
 use k8s_openapi::api::apps::v1::{DaemonSet, DaemonSetSpec};
+use parking_lot::Mutex;
 use raftsman_api::workloads::{REVISION_HASH, TEMPLATE_GENERATION};
 use raftsman_apimachinery::selector::Selector;
 use raftsman_reconciler::index::{LabelIndex, SelectorIndex};
 use raftsman_reconciler::objects::{self, CONTROLLER_REVISIONS, DAEMON_SETS, NODES, PODS};
 use raftsman_reconciler::subject::Subject;
-use raftsman_reconciler::{Controller, Now, Plan, PodSummary, TypeMeta, WorkKey, ownership, pods, selector};
+use raftsman_reconciler::{Action, Controller, Now, Plan, PodSummary, TypeMeta, WorkKey, ownership, pods, selector};
 use raftsman_state::{Change, Object, Resource, View};
+use set_index::SetIndex;
+use std::collections::HashMap;
 use std::sync::Arc;
 
 pub struct DaemonSetController {
     sets: SelectorIndex,
+    /// A plan is the same with or without its set's index.
+    indexes: Mutex<HashMap<WorkKey, SetIndex>>,
     nodes: LabelIndex,
     orphaned_pods: LabelIndex,
     orphaned_revisions: history::OrphanedRevisions,
@@ -34,6 +40,7 @@ impl Default for DaemonSetController {
     fn default() -> Self {
         Self {
             sets: SelectorIndex::new(&DAEMON_SETS, adoption_selector),
+            indexes: Mutex::default(),
             nodes: LabelIndex::new(&NODES),
             orphaned_pods: LabelIndex::orphaned_pods(),
             orphaned_revisions: history::OrphanedRevisions::default(),
@@ -87,7 +94,7 @@ fn affected_by_node(change: &Change, view: &View) -> Vec<WorkKey> {
     view.list(&DAEMON_SETS, None).filter(is_affected).map(|set| set.key.clone()).collect()
 }
 
-/// Whether a plan, which visits all of the set's nodes, reads this change of a pod. Most status updates alter nothing.
+/// Whether a plan reads this change of a pod. Most status updates alter nothing.
 fn is_read_by_plan(change: &Change) -> bool {
     let pod = PodSummary::of(&change.object);
     let is_retargeted =
@@ -109,7 +116,8 @@ impl Controller for DaemonSetController {
     fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let resource = &change.key().resource;
         if *resource == *DAEMON_SETS {
-            if change.deleted { Vec::new() } else { vec![change.key().clone()] }
+            // The plan of a deleted set drops its index.
+            vec![change.key().clone()]
         } else if *resource == *NODES {
             affected_by_node(change, view)
         } else if *resource == *PODS {
@@ -124,10 +132,16 @@ impl Controller for DaemonSetController {
     }
 
     fn all_keys(&self, view: &View) -> Vec<WorkKey> {
+        // A set's deletion may be among the missed changes.
+        self.indexes.lock().retain(|key, _| view.get(key).is_some());
+
         objects::keys(view, &DAEMON_SETS)
     }
 
     fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
+        // Taken out, so that sets are planned concurrently and a panic leaves no half-updated index.
+        let index = self.indexes.lock().remove(key);
+
         let Some((object, set)) = objects::get::<DaemonSet>(view, key).filter(|(object, _)| !object.meta.deleting)
         else {
             return Plan::none();
@@ -137,16 +151,31 @@ impl Controller for DaemonSetController {
         };
         let subject = Subject { object, type_meta: TypeMeta::DAEMON_SET };
         let mut ctx = SyncContext { view, now, subject, set: &set, spec, hash: String::new(), plan: Plan::none() };
-        reconcile(&mut ctx, &selector, self);
+
+        let index = index.and_then(|index| index.catch_up(&ctx, &selector));
+        let mut index = index.unwrap_or_else(|| SetIndex::build(&ctx, &selector, &self.nodes));
+        reconcile(&mut ctx, &selector, self, &mut index);
+        self.indexes.lock().insert(key.clone(), index);
+
         ctx.plan
     }
 }
 
-fn reconcile(ctx: &mut SyncContext<'_>, selector: &Selector, controller: &DaemonSetController) {
+/// The adoptions and releases of pods. Planning them reads all of the set's pods, so that is skipped if there are none.
+fn claim_pods(ctx: &SyncContext<'_>, selector: &Selector, orphans: &LabelIndex, index: &SetIndex) -> Vec<Action> {
+    let can_adopt = orphans.select(ctx.view, ctx.subject.namespace(), selector).iter().any(|pod| !pod.meta.deleting);
+    if !can_adopt && !index.has_pods_to_release() {
+        return Vec::new();
+    }
+
+    let (_, claims) = ownership::claim_pods(ctx.view, &ctx.subject, selector, orphans, |_| true, |_| true);
+    claims
+}
+
+fn reconcile(ctx: &mut SyncContext<'_>, selector: &Selector, controller: &DaemonSetController, index: &mut SetIndex) {
     ctx.plan.chain(ctx.subject.failure_event(ctx.now).into_iter().collect());
 
-    let (pods, claims) =
-        ownership::claim_pods(ctx.view, &ctx.subject, selector, &controller.orphaned_pods, |_| true, |_| true);
+    let claims = claim_pods(ctx, selector, &controller.orphaned_pods, index);
     let (revisions, adoptions) = history::claim(ctx.view, &ctx.subject, selector, &controller.orphaned_revisions);
     if !claims.is_empty() || !adoptions.is_empty() {
         // The next plan sees the result of these adoptions and releases.
@@ -167,14 +196,14 @@ fn reconcile(ctx: &mut SyncContext<'_>, selector: &Selector, controller: &Daemon
     let hash = |revision: &history::Revision| revision.object.meta.label(REVISION_HASH).unwrap_or("").to_owned();
     ctx.hash = hash(&revisions[newest]);
 
-    let nodes = node_pods::group_by_node(ctx, &controller.nodes, &pods);
+    let nodes = index.visit(ctx);
     if !manage::manage(ctx, &nodes) {
         update::rolling_update(ctx, &nodes);
     }
 
     let needed = |revision: &history::Revision| {
         let hash = hash(revision);
-        hash == ctx.hash || pods.iter().any(|(pod, _)| pod.meta.label(REVISION_HASH) == Some(hash.as_str()))
+        hash == ctx.hash || index.has_pods_with_hash(&hash)
     };
     let deletions = history::truncate(&revisions, ctx.spec.revision_history_limit, needed);
     deletions.into_iter().for_each(|deletion| ctx.plan.push(deletion));

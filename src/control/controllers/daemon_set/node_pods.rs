@@ -1,18 +1,17 @@
-//! Groups a DaemonSet's pods by node.
+//! The state of a DaemonSet on each node.
 
 use super::SyncContext;
 use super::fit::{Fit, NodeMatcher};
 use raftsman_api::workloads::{POD_TEMPLATE_GENERATION, REVISION_HASH};
-use raftsman_reconciler::index::LabelIndex;
 use raftsman_reconciler::objects::NODES;
 use raftsman_reconciler::pod_summary::SummarizedPod;
 use raftsman_reconciler::{PodSummary, pods};
-use raftsman_state::{Key, Object};
+use raftsman_state::{Key, Object, View};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A node's eligibility and daemon pods.
-#[derive(Default)]
 pub(super) struct NodeState<'a> {
     /// Whether the Node object exists.
     pub exists: bool,
@@ -21,33 +20,36 @@ pub(super) struct NodeState<'a> {
     pub pods: Vec<SummarizedPod<'a>>,
 }
 
-/// Keyed by node name. Omits nodes that have no pod and that the `nodeSelector` excludes.
-pub(super) type NodeStates<'a> = BTreeMap<&'a str, NodeState<'a>>;
+impl<'a> NodeState<'a> {
+    pub fn new(
+        view: &View,
+        matcher: &NodeMatcher<'_>,
+        name: &str,
+        pods: impl Iterator<Item = &'a Arc<Object>>,
+    ) -> Self {
+        let mut pods: Vec<SummarizedPod<'a>> = pods.map(|object| (object, PodSummary::of(object))).collect();
+        pods.retain(|(_, pod)| !(pod.deleting && pod.is_terminal()));
+        pods.sort_by_key(|&(object, pod)| (!pod.bound, pod.created, object.key.name()));
 
-pub(super) fn group_by_node<'a>(
-    ctx: &SyncContext<'a>,
-    index: &LabelIndex,
-    all: &[SummarizedPod<'a>],
-) -> NodeStates<'a> {
-    let matcher = NodeMatcher::new(ctx.set);
-    let state_of = |node: &Object| NodeState { exists: true, fit: matcher.fit(node), pods: Vec::new() };
-
-    let selected = index.select(ctx.view, "", &matcher.node_selector());
-    let mut nodes: NodeStates<'a> = selected.into_iter().map(|node| (node.key.name(), state_of(node))).collect();
-
-    for &(object, pod) in all.iter().filter(|(_, pod)| !(pod.deleting && pod.is_terminal())) {
-        if let Some(name) = pods::bound_node(object).or(pod.required_node.as_deref()) {
-            let unselected =
-                || ctx.view.get(&Key::new(&NODES, "", name)).map(|node| state_of(node)).unwrap_or_default();
-            nodes.entry(name).or_insert_with(unselected).pods.push((object, pod));
-        }
+        let key = Key::new(&NODES, "", name);
+        let node = view.get(&key);
+        Self { exists: node.is_some(), fit: node.map(|node| matcher.fit(node)).unwrap_or_default(), pods }
     }
+}
 
-    for state in nodes.values_mut() {
-        state.pods.sort_by_key(|&(object, pod)| (!pod.bound, pod.created, object.key.name()));
-    }
+/// The nodes that have a pod or need one.
+pub(super) struct NodeStates<'a> {
+    /// The nodes that this plan may act on, by name.
+    pub visited: BTreeMap<String, NodeState<'a>>,
+    /// The number of other nodes. Each is eligible, and its only pod is available.
+    pub skipped: i64,
+    /// How many of the skipped nodes' pods have the current template.
+    pub skipped_updated: i64,
+}
 
-    nodes
+/// The node that a pod runs on or waits for.
+pub(super) fn target_node(pod: &Object) -> Option<&str> {
+    pods::bound_node(pod).or_else(|| PodSummary::of(pod).required_node.as_deref())
 }
 
 /// Whether the pod has the current template.

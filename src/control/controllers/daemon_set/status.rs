@@ -9,14 +9,14 @@ use std::time::Duration;
 
 /// Updates the status, and requeues for when the next pod becomes available.
 pub(super) fn sync(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>) {
-    let mut desired = 0;
-    let mut scheduled = 0;
+    let mut desired = nodes.skipped;
+    let mut scheduled = nodes.skipped;
     let mut misscheduled = 0;
-    let mut ready = 0;
-    let mut updated = 0;
-    let mut available = 0;
+    let mut ready = nodes.skipped;
+    let mut updated = nodes.skipped_updated;
+    let mut available = nodes.skipped;
 
-    for state in nodes.values().filter(|state| state.exists) {
+    for state in nodes.visited.values().filter(|state| state.exists) {
         let Some((object, pod)) = state.pods.first() else {
             desired += i64::from(state.fit.should_run);
             continue;
@@ -33,7 +33,7 @@ pub(super) fn sync(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>) {
         updated += i64::from(node_pods::is_updated(ctx, object));
     }
 
-    for (_, pod) in nodes.values().flat_map(|state| &state.pods) {
+    for (_, pod) in nodes.visited.values().flat_map(|state| &state.pods) {
         if let Err(left) = node_pods::available(ctx, pod) {
             ctx.plan.requeue(left);
         }

@@ -24,6 +24,16 @@ pub(super) fn is_surge_enabled(ctx: &SyncContext<'_>) -> bool {
     resolve(rolling(ctx).and_then(|rolling| rolling.max_surge.as_ref()), 1) > 0
 }
 
+/// The most available pods that one plan replaces, if at most `nodes` nodes are eligible.
+pub(super) fn max_step(ctx: &SyncContext<'_>, nodes: i64) -> usize {
+    let Some(rolling) = rolling(ctx) else {
+        return 0;
+    };
+    let step = resolve(rolling.max_surge.as_ref(), nodes).max(resolve(rolling.max_unavailable.as_ref(), nodes));
+
+    usize::try_from(step).unwrap_or(BURST).clamp(1, BURST)
+}
+
 /// A node's pods during an update.
 struct PodVersions<'a> {
     new: Option<SummarizedPod<'a>>,
@@ -44,7 +54,7 @@ pub(super) fn rolling_update(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>) 
     let Some(rolling) = rolling(ctx) else {
         return;
     };
-    let desired = i64::try_from(nodes.values().filter(|state| state.fit.should_run).count()).unwrap_or(i64::MAX);
+    let desired = nodes.skipped + nodes.visited.values().map(|state| i64::from(state.fit.should_run)).sum::<i64>();
     let surge = resolve(rolling.max_surge.as_ref(), desired);
     if surge > 0 {
         return update_with_surge(ctx, nodes, desired, surge);
@@ -63,7 +73,7 @@ fn update_without_surge(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>, max_u
     let mut unhealthy = Vec::new();
     let mut healthy = Vec::new();
 
-    for state in nodes.values().filter(|state| state.fit.should_run || !state.pods.is_empty()) {
+    for state in nodes.visited.values().filter(|state| state.fit.should_run || !state.pods.is_empty()) {
         match pod_versions(ctx, state) {
             Some(PodVersions { new: None, old: Some(old) }) if node_pods::is_available(ctx, old.1) => healthy.push(old),
             Some(PodVersions { new: None, old: Some(old) }) => {
@@ -83,13 +93,13 @@ fn update_without_surge(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>, max_u
 /// Creates at most `max_surge` new pods next to old ones, and deletes old pods whose replacements are available.
 fn update_with_surge(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>, desired: i64, max_surge: i64) {
     let mut surging = 0;
-    let mut available = 0;
+    let mut available = nodes.skipped;
     let mut to_delete = Vec::new();
     let mut misscheduled = Vec::new();
     let mut unhealthy = Vec::new();
     let mut healthy = Vec::new();
 
-    for (node, state) in nodes.iter().filter(|(_, state)| state.fit.should_run || !state.pods.is_empty()) {
+    for (node, state) in nodes.visited.iter().filter(|(_, state)| state.fit.should_run || !state.pods.is_empty()) {
         let Some(PodVersions { new, old }) = pod_versions(ctx, state) else {
             surging += 1;
             continue;
@@ -119,8 +129,8 @@ fn update_with_surge(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>, desired:
 
     let budget = usize::try_from(max_surge - surging).unwrap_or(0);
     let limit = pods::burst_limit(&ctx.subject);
-    for (salt, node) in unhealthy.into_iter().chain(healthy.into_iter().take(budget)).take(limit).enumerate() {
-        let chain = create::pod(ctx, node, 0, salt as u64);
+    for node in unhealthy.into_iter().chain(healthy.into_iter().take(budget)).take(limit) {
+        let chain = create::pod(ctx, node, 0);
         ctx.plan.push_slow_start(chain);
     }
 }

@@ -1,3 +1,5 @@
+mod set_index;
+
 use super::DaemonSetController;
 use k8s_openapi::api::core::v1::Node;
 use raftsman_apimachinery::value::{At, set};
