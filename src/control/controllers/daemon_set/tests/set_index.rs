@@ -6,14 +6,16 @@ use crate::daemon_set::{DaemonSetController, SyncContext, manage, selector, stat
 use k8s_openapi::api::apps::v1::DaemonSet;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
-use raftsman_apimachinery::value::set;
+use raftsman_api::workloads::REVISION_HASH;
+use raftsman_apimachinery::value::{remove, set};
 use raftsman_reconciler::index::LabelIndex;
-use raftsman_reconciler::objects::{self, NODES, PODS};
+use raftsman_reconciler::objects::{self, CONTROLLER_REVISIONS, NODES, PODS};
 use raftsman_reconciler::subject::Subject;
-use raftsman_reconciler::{Controller, Now, Plan, TypeMeta, ownership};
-use raftsman_state::{Key, View};
+use raftsman_reconciler::{Action, Controller, Now, Plan, TypeMeta, ownership};
+use raftsman_state::{Key, Object, Op, State, Txn, View};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 const NODE_NAMES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
@@ -65,8 +67,36 @@ fn edit_pod(fixture: &mut Fixture, number: usize, path: &str, value: Value) {
     }
 }
 
+/// Deletes an object and creates another under its name.
+fn recreate(fixture: &mut Fixture, key: &Key) {
+    let mut object = fixture.cluster.json(key);
+    remove(&mut object, "metadata.uid");
+    remove(&mut object, "status.conditions");
+
+    fixture.cluster.remove(key);
+    fixture.cluster.put(object);
+}
+
+fn restore(fixture: &mut Fixture, backup: &State) {
+    let begin = Op::BeginEpoch { revision: fixture.cluster.view().revision() + 1, epoch: 0 };
+
+    fixture.cluster.state = backup.clone();
+    fixture.cluster.state.apply(1, &Txn { ops: vec![begin], ..Txn::default() });
+}
+
+/// Whether the plan deletes a revision whose hash one of the set's pods has.
+fn deletes_used_revision(view: &View, set: &Object, plan: &Plan) -> bool {
+    plan.actions().any(|action| match action {
+        Action::Delete { key, .. } if key.resource == *CONTROLLER_REVISIONS => {
+            let hash = view.get(key).unwrap().meta.label(REVISION_HASH);
+            ownership::controlled(view, set, &PODS).any(|pod| pod.meta.label(REVISION_HASH) == hash)
+        }
+        _ => false,
+    })
+}
+
 /// Makes one of the changes that a DaemonSet must follow.
-fn apply(fixture: &mut Fixture, operation: usize, number: usize) {
+fn apply(fixture: &mut Fixture, backup: &State, operation: usize, number: usize) {
     let name = NODE_NAMES[number];
     let taint = |effect: &str| json!([{"key": "for", "effect": effect}]);
 
@@ -88,8 +118,34 @@ fn apply(fixture: &mut Fixture, operation: usize, number: usize) {
         17 => fixture.cluster.compact(&NODES),
         18..=20 => fixture.cluster.advance(3),
         21..=24 => fixture.remove_terminating_pods(),
+        25 => fixture.pods().get(number).into_iter().for_each(|key| recreate(fixture, key)),
+        26 => {
+            let key = fixture.key.clone();
+            recreate(fixture, &key);
+        }
+        27 => restore(fixture, backup),
+        28 => fixture.cluster.time -= Duration::from_secs(4),
         _ => fixture.run_pods(),
     }
+}
+
+/// What the controller does after a change.
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Reaction {
+    Nothing,
+    Writes,
+    FailsToWrite,
+    /// Plans from the current View, then from the one before the change.
+    ReadsOlderView,
+}
+
+fn reaction() -> impl Strategy<Value = Reaction> {
+    prop_oneof![
+        3 => Just(Reaction::Nothing),
+        5 => Just(Reaction::Writes),
+        1 => Just(Reaction::FailsToWrite),
+        1 => Just(Reaction::ReadsOlderView),
+    ]
 }
 
 proptest! {
@@ -98,24 +154,30 @@ proptest! {
     fn plans_match_a_rebuild_and_a_scan(
         unavailable in 1..4_i64,
         surge in 0..3_i64,
-        steps in prop::collection::vec((0..32_usize, 0..6_usize, any::<bool>()), 1..80),
+        min_ready in 0..3_i64,
+        steps in prop::collection::vec((0..36_usize, 0..6_usize, reaction()), 1..80),
     ) {
         let mut fixture = Fixture::rolling(&NODE_NAMES, unavailable, surge);
         fixture.edit("spec.template.spec.nodeSelector", json!({"disk": "fast"}));
         fixture.edit("spec.revisionHistoryLimit", 0);
+        fixture.edit("spec.minReadySeconds", min_ready);
         fixture.run();
+        fixture.cluster.advance(3);
+        let backup = fixture.cluster.state.clone();
         let key = fixture.key.clone();
         let controller = DaemonSetController::default();
 
-        for (operation, number, is_planned) in steps {
-            apply(&mut fixture, operation, number);
-            if !is_planned {
+        for (operation, number, reaction) in steps {
+            let older = fixture.cluster.view();
+            apply(&mut fixture, &backup, operation, number);
+            if reaction == Reaction::Nothing {
                 continue;
             }
 
             let view = fixture.cluster.view();
             let now = fixture.cluster.now();
             let rebuilt = DaemonSetController::default().plan(&view, &key, &now);
+            prop_assert!(!deletes_used_revision(&view, view.get(&key).unwrap(), &rebuilt));
             prop_assert_eq!(controller.plan(&view, &key, &now), rebuilt);
 
             let indexed = with_context(&view, &key, &now, |ctx| {
@@ -128,7 +190,12 @@ proptest! {
             });
             prop_assert_eq!(indexed, scanned);
 
-            fixture.cluster.step(&controller, &key);
+            if reaction == Reaction::Writes {
+                fixture.cluster.step(&controller, &key);
+            } else if reaction == Reaction::ReadsOlderView {
+                // Only later plans are compared: a label index answers an older View from its newer state.
+                controller.plan(&older, &key, &now);
+            }
         }
     }
 }
