@@ -1,7 +1,7 @@
 //! A test image registry: Debian's docker-registry, which the nodes reach on the bridge address over plain HTTP.
 
 use crate::cluster::Cluster;
-pub(super) use crate::environment::busybox_archive;
+use crate::environment::busybox_archive;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
 use std::net::TcpListener;

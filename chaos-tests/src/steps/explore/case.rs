@@ -3,8 +3,8 @@
 use super::applications::{ADDRESS, Application};
 use super::objects::programs;
 use crate::cluster::Cluster;
+use crate::environment::image_archive;
 use crate::steps::federation::with_new_cluster;
-use crate::steps::registry::busybox_archive;
 use anyhow::{Context, Result, ensure};
 use raftsman_apimachinery::yaml;
 use serde::Deserialize;
@@ -54,7 +54,7 @@ fn with_case(c: &Cluster, application: &Application, hosts: &str, test: fn(&Case
 
     let mut flags = hosts.to_owned();
     for image in application.images {
-        let archive = busybox_archive()?.with_file_name(format!("{image}.tar"));
+        let archive = image_archive(image)?;
         flags.push_str(&format!(" --image {}", archive.display()));
     }
 
