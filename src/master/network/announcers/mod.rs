@@ -6,6 +6,7 @@
 //! traffic while other endpoints exist. It may hold the IPs briefly until it drops them itself; until then the new
 //! announcer keeps announcing them on the link.
 
+mod endpoints;
 mod liveness;
 mod plan;
 mod tcp_probe;
@@ -13,7 +14,7 @@ mod tcp_probe;
 use crate::changes;
 use futures::future::join_all;
 use liveness::Liveness;
-use plan::Move;
+use plan::{Move, Planner, WATCHED};
 use raftsman_api::load_balancer::{RESERVATIONS, Reservation};
 use raftsman_controllers::HeartbeatTable;
 use raftsman_master_base::tables;
@@ -28,8 +29,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const CONTROLLER: &str = "load-balancer-carriers";
-/// The resources that the assignment depends on.
-const WATCHED: &[&str] = &[RESERVATIONS, "nodes", "services", "discovery.k8s.io/endpointslices"];
 /// The resources that liveness tracking depends on. While no IP is reserved, nothing else matters.
 const WATCHED_FOR_LIVENESS: &[&str] = &[RESERVATIONS, "nodes"];
 /// A pass reads every node, so passes are spaced by this much per node, up to [`RETRY_DELAY`].
@@ -59,6 +58,7 @@ impl AnnouncerTask {
     pub async fn run(self) {
         let mut liveness = Liveness::new(self.heartbeats.clone(), self.clock.clone(), self.port);
         let mut events = EventCorrelator::default();
+        let mut planner = Planner::default();
         let mut nodes = BTreeMap::new();
         let mut nodes_revision = None;
 
@@ -74,7 +74,7 @@ impl AnnouncerTask {
 
             liveness.check(&nodes, &*self.store).await;
             let lost = liveness.lost();
-            let moves = plan::plan(&view, &lost);
+            let moves = planner.moves(&view, &lost);
             let unresponsive_ops =
                 plan::unresponsive_ops(&view, &liveness.unresponsive(), |node| liveness.has_heartbeat(node));
 
@@ -97,14 +97,13 @@ impl AnnouncerTask {
                 }
             };
 
-            let has_reservations = view.table(&Resource::from(RESERVATIONS)).is_some_and(|table| !table.is_empty());
-            let watched = if has_reservations { WATCHED } else { WATCHED_FOR_LIVENESS };
+            let watched = if plan::has_reservations(&view) { WATCHED } else { WATCHED_FOR_LIVENESS };
             let pause = PASS_INTERVAL_PER_NODE.saturating_mul(u32::try_from(nodes.len()).unwrap_or(u32::MAX));
 
             // The change of a lost node's Node suggests that it is back.
             let is_relevant = |change: &Change, view: &View| {
                 let may_be_back = change.key().resource == *NODES && lost.contains(change.key().name());
-                may_be_back || plan::is_affected_by(change, view)
+                may_be_back || planner.is_affected_by(change, view)
             };
             let changed = changes::wait_for(&*self.store, watched, view.revision(), is_relevant);
             drop(view);

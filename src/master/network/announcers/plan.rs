@@ -1,13 +1,11 @@
 //! Assigns load balancer IPs to announcing nodes. Pure.
 
+use super::endpoints::{LocalEndpoints, SERVICE_NAME, has_local_policy};
 use crate::changes::alters;
 use crate::reservations::reservations;
-use k8s_openapi::api::core::v1 as core;
-use k8s_openapi::api::discovery::v1::EndpointSlice;
-use raftsman_api::load_balancer::{EXCLUDED_LABEL, Reservation, UNRESPONSIVE_NODES};
+use raftsman_api::load_balancer::{EXCLUDED_LABEL, RESERVATIONS, Reservation, UNRESPONSIVE_NODES};
 use raftsman_api::simulation::LABEL;
 use raftsman_controllers::NodeSummary;
-use raftsman_decode::decoded;
 use raftsman_reconciler::objects::{ENDPOINT_SLICES, NODES, SERVICES};
 use raftsman_state::{Body, Change, Key, Meta, Object, Op, Resource, View};
 use std::collections::hash_map::DefaultHasher;
@@ -16,7 +14,8 @@ use std::hash::{Hash as _, Hasher as _};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-const SERVICE_NAME: &str = "kubernetes.io/service-name";
+/// The resources that the assignment depends on.
+pub(super) const WATCHED: &[&str] = &[RESERVATIONS, "nodes", "services", "discovery.k8s.io/endpointslices"];
 
 /// The reassignment of one IP.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,27 +30,61 @@ pub(super) struct Move {
     pub reservation: Reservation,
 }
 
-/// Whether a change of a watched resource can alter the result of a function in this module. `view` may be newer.
-pub(super) fn is_affected_by(change: &Change, view: &View) -> bool {
-    let key = change.key();
+/// Plans only after a change that can move an IP. It is asked at every check of the heartbeats, several times a second.
+#[derive(Default)]
+pub(super) struct Planner {
+    endpoints: LocalEndpoints,
+    /// The revision and the lost nodes of the last plan, if that moved no IP.
+    settled: Option<(u64, BTreeSet<String>)>,
+}
 
-    if key.resource == *NODES {
-        alters(change, |object| {
-            let node = NodeSummary::of(object);
-            let is_simulated = object.meta.label(LABEL).is_some();
-            (is_simulated, can_announce(object), &node.internal_ips, node.private_network.is_some())
-        })
-    } else if key.resource == *SERVICES {
-        let was_local = change.previous.as_deref().is_some_and(has_local_policy);
-        was_local != (!change.deleted && has_local_policy(&change.object))
-    } else if key.resource == *ENDPOINT_SLICES {
-        // If the Service had another policy at the time, its own change counts.
-        let versions = change.previous.iter().chain([&change.object]);
-        let mut services = versions.filter_map(|slice| slice.meta.label(SERVICE_NAME));
-        services.any(|service| is_local_service(view, key.namespace(), service))
-    } else {
-        true
+impl Planner {
+    /// The result of [`plan`].
+    pub fn moves(&mut self, view: &View, lost: &BTreeSet<String>) -> Vec<Move> {
+        let is_idle = !has_reservations(view) || self.is_settled(view, lost);
+        let moves = if is_idle { Vec::new() } else { plan(view, lost, &self.endpoints) };
+
+        self.settled = moves.is_empty().then(|| (view.revision(), lost.clone()));
+        moves
     }
+
+    fn is_settled(&self, view: &View, lost: &BTreeSet<String>) -> bool {
+        let Some((revision, lost_before)) = &self.settled else { return false };
+
+        lost == lost_before
+            && WATCHED.iter().all(|resource| {
+                let changes = view.changes_after(&Resource::from(*resource), *revision);
+                changes.is_ok_and(|mut changes| !changes.any(|change| self.is_affected_by(change, view)))
+            })
+    }
+
+    /// Whether a change of a watched resource, after a plan that moved no IP, can alter the result of a function in this
+    /// module. `view` may be newer.
+    pub fn is_affected_by(&self, change: &Change, view: &View) -> bool {
+        let key = change.key();
+
+        if key.resource == *NODES {
+            alters(change, |object| {
+                let node = NodeSummary::of(object);
+                let is_simulated = object.meta.label(LABEL).is_some();
+                (is_simulated, can_announce(object), &node.internal_ips, node.private_network.is_some())
+            })
+        } else if key.resource == *SERVICES {
+            let was_local = change.previous.as_deref().is_some_and(has_local_policy);
+            was_local != (!change.deleted && has_local_policy(&change.object))
+        } else if key.resource == *ENDPOINT_SLICES {
+            // If the Service had another policy at the time, its own change counts.
+            let versions = change.previous.iter().chain([&change.object]);
+            let mut services = versions.filter_map(|slice| slice.meta.label(SERVICE_NAME));
+            services.any(|service| self.endpoints.has_misplaced_ip(view, key.namespace(), service))
+        } else {
+            true
+        }
+    }
+}
+
+pub(super) fn has_reservations(view: &View) -> bool {
+    view.table(&Resource::from(RESERVATIONS)).is_some_and(|table| !table.is_empty())
 }
 
 /// The fields of a node that liveness tracking needs.
@@ -124,49 +157,6 @@ fn eligible_nodes(view: &View, lost: &BTreeSet<String>) -> BTreeMap<String, Vec<
     eligible
 }
 
-/// A Service has `externalTrafficPolicy: Local`.
-struct HasLocalPolicy(bool);
-
-fn has_local_policy(object: &Object) -> bool {
-    let is_local = |spec: &core::ServiceSpec| spec.external_traffic_policy.as_deref() == Some("Local");
-    let read =
-        || object.typed(decoded::<core::Service>).is_ok_and(|service| service.spec.as_ref().is_some_and(is_local));
-
-    object.summary(|_| HasLocalPolicy(read())).0
-}
-
-fn is_local_service(view: &View, namespace: &str, name: &str) -> bool {
-    view.get(&Key::new(&SERVICES, namespace, name)).is_some_and(|service| has_local_policy(service))
-}
-
-/// With `externalTrafficPolicy: Local`, the nodes that have an endpoint of the Service. `None` means any node.
-fn endpoint_nodes(view: &View, reservation: &Reservation) -> Option<BTreeSet<String>> {
-    if !is_local_service(view, &reservation.namespace, &reservation.service) {
-        return None;
-    }
-
-    let mut ready = BTreeSet::new();
-    let mut terminating = BTreeSet::new();
-    let is_of_service = |slice: &&Arc<Object>| slice.meta.label(SERVICE_NAME) == Some(reservation.service.as_str());
-
-    for slice in view.list(&ENDPOINT_SLICES, Some(&reservation.namespace)).filter(is_of_service) {
-        let Ok(slice) = slice.typed(decoded::<EndpointSlice>) else { continue };
-        for endpoint in slice.endpoints.iter().flatten() {
-            let Some(node) = endpoint.node_name.clone() else { continue };
-
-            let conditions = endpoint.conditions.clone().unwrap_or_default();
-            let is_ready = conditions.ready.unwrap_or(true);
-            if is_ready {
-                ready.insert(node);
-            } else if conditions.serving == Some(true) && conditions.terminating == Some(true) {
-                terminating.insert(node);
-            }
-        }
-    }
-
-    Some(if ready.is_empty() { terminating } else { ready }).filter(|nodes| !nodes.is_empty())
-}
-
 fn rank(node: &str, address: &str) -> u64 {
     let mut hasher = DefaultHasher::new();
     (node, address).hash(&mut hasher);
@@ -174,7 +164,7 @@ fn rank(node: &str, address: &str) -> u64 {
 }
 
 /// Moves each IP whose announcer is no longer eligible to the eligible node with the fewest IPs. Other IPs stay.
-pub(super) fn plan(view: &View, lost: &BTreeSet<String>) -> Vec<Move> {
+fn plan(view: &View, lost: &BTreeSet<String>, endpoints: &LocalEndpoints) -> Vec<Move> {
     let mut unassigned = Vec::new();
     let mut load_by_node: BTreeMap<String, usize> = BTreeMap::new();
     let mut eligible_cache = None;
@@ -184,7 +174,7 @@ pub(super) fn plan(view: &View, lost: &BTreeSet<String>) -> Vec<Move> {
         let ipv4 = !object.key.name().contains(':');
         let fits = |node: &str| eligible.get(node).is_some_and(|families| families.contains(&ipv4));
 
-        let local = endpoint_nodes(view, current);
+        let local = endpoints.nodes(view, current);
         let local = local.filter(|local| local.iter().any(|node| fits(node)));
         let is_allowed = |node: &str| fits(node) && local.as_ref().is_none_or(|local| local.contains(node));
 
@@ -215,7 +205,7 @@ pub(super) fn plan(view: &View, lost: &BTreeSet<String>) -> Vec<Move> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raftsman_api::load_balancer::{ANNOUNCER_ANNOTATION, RESERVATIONS};
+    use raftsman_api::load_balancer::ANNOUNCER_ANNOTATION;
     use raftsman_api::nat::NAT_ANNOTATION;
     use raftsman_state::{State, Txn};
     use rand::rngs::StdRng;
@@ -259,10 +249,10 @@ mod tests {
         /// Applies the plan and returns each IP with its announcer.
         fn settle(&mut self, lost: &[&str]) -> Vec<String> {
             let lost = lost.iter().map(|node| (*node).to_owned()).collect();
-            for Move { key, reservation, .. } in plan(&self.0.view(), &lost) {
+            for Move { key, reservation, .. } in Planner::default().moves(&self.0.view(), &lost) {
                 self.address(key.name(), &reservation.service, &reservation.node);
             }
-            assert!(plan(&self.0.view(), &lost).is_empty(), "the plan converges");
+            assert!(Planner::default().moves(&self.0.view(), &lost).is_empty(), "the plan converges");
             let view = self.0.view();
             reservations(&view)
                 .map(|(object, reservation)| format!("{} {}", object.key.name(), reservation.node))
@@ -359,6 +349,12 @@ mod tests {
             ]),
         );
         assert_eq!(fixture.settle(&[]), ["192.0.2.200 n3"]);
+
+        let mut planner = Planner::default();
+        assert!(planner.moves(&fixture.0.view(), &BTreeSet::new()).is_empty());
+        endpoints(&mut fixture, json!([{ "addresses": ["10.0.0.4"], "nodeName": "n3" }]));
+        assert!(planner.is_settled(&fixture.0.view(), &BTreeSet::new()), "the announcer still has an endpoint");
+
         assert!(!fixture.settle(&["n3"])[0].ends_with("n3"), "another node can at least reject connections");
     }
 
@@ -443,25 +439,39 @@ mod tests {
     }
 
     #[test]
-    fn changes_that_cause_no_pass_would_not_alter_its_result() {
-        let pass = |view: &View| (nodes(view), plan(view, &BTreeSet::new()));
+    fn following_changes_gives_the_moves_of_a_new_planner() {
         let mut skipped = 0;
 
         for seed in 0..20 {
             let mut rng = StdRng::seed_from_u64(seed);
             let mut fixture = Fixture::default();
+            let mut planner = Planner::default();
+            let mut lost = BTreeSet::new();
 
             for step in 0..300 {
                 let before = fixture.0.view();
                 for _ in 0..rng.random_range(1..3) {
                     change_at_random(&mut fixture, &mut rng);
                 }
+                if rng.random_bool(0.05) {
+                    lost = BTreeSet::from([format!("n{}", rng.random_range(0..6))]);
+                }
 
                 let view = fixture.0.view();
-                let mut changes = view.tables().flat_map(|(_, table)| table.changes_after(before.revision()).unwrap());
-                if !changes.any(|change| is_affected_by(change, &view)) {
-                    assert_eq!(pass(&view), pass(&before), "seed {seed}, step {step}");
+                if planner.is_settled(&view, &lost) {
+                    assert_eq!(nodes(&view), nodes(&before), "seed {seed}, step {step}");
                     skipped += 1;
+                }
+
+                let moves = planner.moves(&view, &lost);
+                assert_eq!(moves, Planner::default().moves(&view, &lost), "seed {seed}, step {step}");
+
+                // The write may fail.
+                if !moves.is_empty() && rng.random_bool(0.8) {
+                    for Move { key, reservation, .. } in moves {
+                        fixture.address(key.name(), &reservation.service, &reservation.node);
+                    }
+                    assert!(planner.moves(&fixture.0.view(), &lost).is_empty(), "seed {seed}, step {step}");
                 }
             }
         }
