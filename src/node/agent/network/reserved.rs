@@ -6,7 +6,7 @@ use super::node_table::NodeTable;
 use super::nodes::reachability;
 use super::used_ports::port_name;
 use ipnet::IpNet;
-use raftsman_config::{HostConfig, Role};
+use raftsman_config::{BackendName, HostConfig, Role};
 use raftsman_network::FEDERATION_TUNNEL_PORT;
 use raftsman_network::interface::{ClusterHosts, Protocol, ServiceEntry};
 use raftsman_node_objects::cache::ObjectCache;
@@ -30,31 +30,68 @@ pub struct Reserved {
     used_ports: String,
 }
 
-impl Reserved {
-    /// `masters` holds the current masters as `ADDRESS:PORT`.
-    pub(super) fn new(
+/// The part of [`Reserved`]'s inputs whose size does not depend on the cluster's.
+#[derive(Debug, PartialEq, Eq)]
+struct Inputs {
+    masters: Vec<String>,
+    used_ports: String,
+    /// During a change of backend, the node still accepts the previous one.
+    accepted_backends: BTreeSet<BackendName>,
+    has_replicated_volume: bool,
+}
+
+/// Builds [`Reserved`], which reads all nodes, only when an input has changed. Most changes of this node's own Node, such
+/// as a pulled image, alter none.
+#[derive(Default)]
+pub(super) struct ReservedTracker {
+    built_from: Option<Inputs>,
+}
+
+impl ReservedTracker {
+    /// Call it when a host's addresses, the backend or another cluster's network may have changed.
+    pub fn mark_dirty(&mut self) {
+        self.built_from = None;
+    }
+
+    /// `None` if the last result still holds. `masters` holds the current masters as `ADDRESS:PORT`.
+    pub fn update(
+        &mut self,
         config: &HostConfig,
         cache: &ObjectCache,
         nodes: &NodeTable,
-        masters: &[String],
+        masters: Vec<String>,
         used_ports: String,
-    ) -> Self {
+    ) -> Option<Reserved> {
+        let inputs = Inputs {
+            masters,
+            used_ports,
+            accepted_backends: cache.node(&config.name).map(|node| reachability(node).accepts).unwrap_or_default(),
+            has_replicated_volume: cache.volumes().any(|volume| raftsman_api::replicated::group_name(volume).is_some()),
+        };
+        if self.built_from.as_ref() == Some(&inputs) {
+            return None;
+        }
+
+        Some(Reserved::new(config, cache, nodes, self.built_from.insert(inputs)))
+    }
+}
+
+impl Reserved {
+    fn new(config: &HostConfig, cache: &ObjectCache, nodes: &NodeTable, inputs: &Inputs) -> Self {
         let own_ips: Vec<IpAddr> = std::iter::once(config.address).chain(config.second_address).collect();
 
         let mut host_ips: BTreeSet<IpAddr> = own_ips.iter().copied().collect();
         host_ips.extend(config.vip);
         host_ips.extend(config.masters.iter().map(|master| master.address));
-        let masters: BTreeSet<SocketAddr> = masters.iter().filter_map(|master| master.parse().ok()).collect();
+        let masters: BTreeSet<SocketAddr> = inputs.masters.iter().filter_map(|master| master.parse().ok()).collect();
         host_ips.extend(masters.iter().map(SocketAddr::ip));
         host_ips.extend(nodes.internal_ips());
 
         let backend = cache.backend();
         let overlay_port = |name| backend.overlay.port(name);
 
-        // During a change of backend, the node still accepts the previous one.
-        let accepted = cache.node(&config.name).map(|node| reachability(node).accepts).unwrap_or_default();
         let mut tunnel_ports: BTreeSet<u16> =
-            accepted.into_iter().chain([backend.name]).filter_map(overlay_port).collect();
+            inputs.accepted_backends.iter().copied().chain([backend.name]).filter_map(overlay_port).collect();
 
         let mut ips = host_ips.clone();
         for (_, remote) in cache.cluster_networks() {
@@ -63,7 +100,7 @@ impl Reserved {
         }
 
         let mut node_ports = BTreeSet::from([(Protocol::Tcp, config.ports.node)]);
-        if cache.volumes().any(|volume| raftsman_api::replicated::group_name(volume).is_some()) {
+        if inputs.has_replicated_volume {
             node_ports.insert((Protocol::Tcp, config.ports.volumes));
         }
         node_ports.extend(tunnel_ports.iter().map(|port| (Protocol::Udp, *port)));
@@ -78,7 +115,7 @@ impl Reserved {
         let hosts =
             ClusterHosts { ips, other_ips, masters, api_port: config.ports.api, dns_ip, tunnel_ports, remote_overlays };
 
-        Self { host_ips, hosts, ports, local_ports, own_ips, used_ports }
+        Self { host_ips, hosts, ports, local_ports, own_ips, used_ports: inputs.used_ports.clone() }
     }
 
     pub fn host_ip_in(&self, cidr: IpNet) -> Option<IpAddr> {
@@ -149,21 +186,70 @@ fn remote_overlays(config: &HostConfig, cache: &ObjectCache, local_hosts: &BTree
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raftsman_api::backend::{BACKEND, PublicKey, SETTINGS_RESOURCE};
+    use raftsman_api::backend::{BACKEND, PublicKey, REACHABILITY_ANNOTATION, SETTINGS_RESOURCE};
     use raftsman_api::federation::CLUSTER_NETWORKS;
     use raftsman_network::MASTER_ADDRESSES;
     use raftsman_network::interface::{Affinity, ServicePort};
     use raftsman_node_objects::cache::Change;
+    use rand::rngs::StdRng;
+    use rand::{RngExt as _, SeedableRng as _};
     use serde_json::json;
 
-    fn hosts(cache: &ObjectCache) -> ClusterHosts {
-        let config: HostConfig = serde_json::from_value(json!({
+    fn config() -> HostConfig {
+        serde_json::from_value(json!({
             "cluster": "test", "clusterId": "c-1", "name": "n1", "roles": ["node"], "address": "127.0.0.1",
             "dataDir": "/data", "pki": { "dir": "/pki" }, "masters": [],
         }))
-        .unwrap();
+        .unwrap()
+    }
 
-        Reserved::new(&config, cache, &NodeTable::new(cache, "n1"), &[], String::new()).hosts
+    fn hosts(cache: &ObjectCache) -> ClusterHosts {
+        let nodes = NodeTable::new(cache, "n1");
+
+        ReservedTracker::default().update(&config(), cache, &nodes, Vec::new(), String::new()).unwrap().hosts
+    }
+
+    #[test]
+    fn following_changes_reserves_what_a_rebuild_does() {
+        let config = config();
+        let mut skipped = 0;
+
+        for seed in 0..20 {
+            let mut rng = StdRng::seed_from_u64(seed);
+            let mut choose =
+                |usual: &'static str, other: &'static str| if rng.random_bool(0.9) { usual } else { other };
+            let mut cache = ObjectCache::default();
+            let mut nodes = NodeTable::new(&cache, "n1");
+            let mut tracker = ReservedTracker::default();
+            let mut reserved = Reserved::default();
+
+            for step in 0..100 {
+                let name = (String::new(), choose("n1", "n2").to_owned());
+                let node = json!({
+                    "metadata": { "annotations": { REACHABILITY_ANNOTATION: choose("accepts=vxlan", "accepts=tunnel") } },
+                    "status": {
+                        "addresses": [{ "type": "InternalIP", "address": choose("192.0.2.1", "192.0.2.2") }],
+                        "images": [{ "names": [format!("web:{step}")] }],
+                    },
+                });
+                cache.put("nodes", &name, node.to_string().as_bytes()).unwrap();
+                if nodes.update(&cache, &name.1).addresses {
+                    tracker.mark_dirty();
+                }
+
+                let masters = vec![choose("192.0.2.8:7000", "192.0.2.9:7000").to_owned()];
+                let used_ports = choose("", "TCP/22").to_owned();
+                match tracker.update(&config, &cache, &nodes, masters.clone(), used_ports.clone()) {
+                    Some(updated) => reserved = updated,
+                    None => skipped += 1,
+                }
+
+                let rebuilt = ReservedTracker::default().update(&config, &cache, &nodes, masters, used_ports);
+                assert_eq!(Some(&reserved), rebuilt.as_ref(), "seed {seed}, step {step}");
+            }
+        }
+
+        assert!(skipped > 500, "only {skipped} rebuilds were skipped");
     }
 
     #[test]

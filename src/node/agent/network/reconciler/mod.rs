@@ -11,7 +11,7 @@ use super::node_table::NodeTable;
 use super::nodes::families;
 use super::reconnection::ReconnectionGrace;
 use super::repair::{RESYNC_INTERVAL, check_forwarding};
-use super::reserved::Reserved;
+use super::reserved::{Reserved, ReservedTracker};
 use super::service_cidrs::ServiceCidrs;
 use super::service_filter::ServiceFilter;
 use super::trigger_times::TriggerTimes;
@@ -56,10 +56,7 @@ pub struct NetworkReconciler {
     nodes: NodeTable,
     /// `nodes` must be built again: at the start and at every resync.
     nodes_dirty: bool,
-    /// The masters that `reserved` reflects.
-    reserved_masters: Vec<String>,
-    /// A node's addresses changed.
-    addresses_dirty: bool,
+    reserved_tracker: ReservedTracker,
     reserved: Reserved,
     service_cidrs: ServiceCidrs,
     /// The network has the hosts of `reserved`.
@@ -113,8 +110,7 @@ impl NetworkReconciler {
             context,
             nodes: NodeTable::default(),
             nodes_dirty: true,
-            reserved_masters: Vec::new(),
-            addresses_dirty: false,
+            reserved_tracker: ReservedTracker::default(),
             reserved: Reserved::default(),
             service_cidrs: ServiceCidrs::default(),
             hosts_synced: false,
@@ -187,7 +183,10 @@ impl NetworkReconciler {
                     self.reconnection.observe(&self.context.cache.read(), &self.context.config.name);
                     self.update_private_network(name);
                 }
-                Change::Backend => self.config_dirty = true,
+                Change::Backend => {
+                    self.config_dirty = true;
+                    self.reserved_tracker.mark_dirty();
+                }
                 Change::ServiceCidrs | Change::Address(_) => self.service_cidrs.mark_dirty(),
                 change if dns::is_dns_config(&change) => self.config_dirty = true,
                 Change::Responsiveness(node) => {
@@ -204,7 +203,9 @@ impl NetworkReconciler {
 
         let altered = self.nodes.update(&self.context.cache.read(), name);
         self.dirty_peers.extend(altered.peers.then(|| name.to_owned()));
-        self.addresses_dirty |= altered.addresses;
+        if altered.addresses {
+            self.reserved_tracker.mark_dirty();
+        }
     }
 
     fn update_private_network(&mut self, node: String) {
@@ -224,15 +225,11 @@ impl NetworkReconciler {
 
     fn update_reserved(&mut self) {
         let masters = self.context.known_masters.read().clone();
-        if !self.config_dirty && !self.addresses_dirty && masters == self.reserved_masters {
-            return;
-        }
-
         let used_ports = self.context.status.used_ports();
         let cache = self.context.cache.read();
-        let reserved = Reserved::new(&self.context.config, &cache, &self.nodes, &masters, used_ports);
-        self.reserved_masters = masters;
-        self.addresses_dirty = false;
+        let updated = self.reserved_tracker.update(&self.context.config, &cache, &self.nodes, masters, used_ports);
+        let Some(reserved) = updated else { return };
+
         self.service_cidrs.mark_dirty();
         if reserved == self.reserved {
             return;
@@ -254,11 +251,13 @@ impl NetworkReconciler {
         let nodes = NodeTable::new(&cache, &self.context.config.name);
         self.dirty_peers.extend(self.nodes.differing_peers(&nodes));
         self.nodes = nodes;
+        self.reserved_tracker.mark_dirty();
     }
 
     async fn reconcile(&mut self) -> bool {
         if self.config_dirty {
             self.rebuild_nodes_if_due();
+            self.service_cidrs.mark_dirty();
         }
 
         self.update_reserved();
