@@ -3,6 +3,7 @@
 //! Mirrors Kubernetes' `pkg/kubelet/kubelet_pods.go`.
 
 use super::error::{InvalidSpec, MissingReference, SpecError};
+use super::links::linkable_services;
 use super::{EnvFiles, service_links};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{Container, EnvVarSource, Pod};
@@ -82,7 +83,7 @@ pub fn environment(
     info: &DownwardInfo,
 ) -> Result<Environment, SpecError> {
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
-    let links = service_links(pod, cache.services());
+    let links = service_links(pod, linkable_services(cache, namespace));
     let mut linked: HashMap<&str, &str> = HashMap::new();
     for (name, value) in &links {
         linked.entry(name).or_insert(value);

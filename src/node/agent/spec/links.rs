@@ -4,6 +4,10 @@
 
 use k8s_openapi::api::core::v1::{Pod, Service};
 use raftsman_api::clusterset::is_derived_name;
+use raftsman_node_objects::cache::ObjectCache;
+
+const API_NAMESPACE: &str = "default";
+const API_SERVICE: &str = "kubernetes";
 
 fn to_env_name(name: &str) -> String {
     name.chars().map(|c| if c == '-' { '_' } else { c.to_ascii_uppercase() }).collect()
@@ -12,6 +16,16 @@ fn to_env_name(name: &str) -> String {
 fn cluster_ip(service: &Service) -> Option<&str> {
     let ip = service.spec.as_ref()?.cluster_ip.as_deref()?;
     (!ip.is_empty() && ip != "None").then_some(ip)
+}
+
+/// The Services that a pod of this namespace can have variables for. They are ordered by namespace and name, which
+/// decides between two that define the same variable.
+pub(super) fn linkable_services<'a>(cache: &'a ObjectCache, namespace: &'a str) -> impl Iterator<Item = &'a Service> {
+    let api_service = cache.service(&(API_NAMESPACE.to_owned(), API_SERVICE.to_owned())).map(|service| &**service);
+    let before = api_service.filter(|_| API_NAMESPACE < namespace);
+    let after = api_service.filter(|_| API_NAMESPACE > namespace);
+
+    before.into_iter().chain(cache.services_in(namespace)).chain(after)
 }
 
 /// Returns the variables for the Services in the pod's namespace (unless disabled) and, always, for the `kubernetes`
@@ -24,7 +38,7 @@ pub fn service_links<'a>(pod: &Pod, services: impl Iterator<Item = &'a Service>)
     for service in services {
         let name = service.metadata.name.as_deref().unwrap_or_default();
         let service_namespace = service.metadata.namespace.as_deref().unwrap_or_default();
-        let is_api_service = service_namespace == "default" && name == "kubernetes";
+        let is_api_service = service_namespace == API_NAMESPACE && name == API_SERVICE;
         if !(is_api_service || (enabled && service_namespace == namespace && !is_derived_name(name))) {
             continue;
         }
@@ -72,6 +86,24 @@ fn add_service_variables(prefix: &str, ip: &str, service: &Service, variables: &
 mod tests {
     use super::*;
     use serde_json::{from_value, json};
+
+    #[test]
+    fn a_namespaces_services_give_the_variables_of_a_scan() {
+        let mut cache = ObjectCache::default();
+        for (number, namespace) in ["a", "default", "shop", "shop-2"].into_iter().enumerate() {
+            for name in ["db", "kubernetes", "web"] {
+                let spec = json!({"clusterIP": format!("10.96.0.{number}"), "ports": [{"port": 80}]});
+                let service = json!({"metadata": {"namespace": namespace, "name": name}, "spec": spec}).to_string();
+                cache.put("services", &(namespace.to_owned(), name.to_owned()), service.as_bytes()).unwrap();
+            }
+        }
+
+        for namespace in ["a", "default", "empty", "shop", "shop-2"] {
+            let pod: Pod = from_value(json!({"metadata": {"namespace": namespace}})).unwrap();
+            let links = service_links(&pod, linkable_services(&cache, namespace));
+            assert_eq!(links, service_links(&pod, cache.services()), "{namespace}");
+        }
+    }
 
     #[test]
     fn imported_service_has_no_variables() {

@@ -285,6 +285,12 @@ impl ObjectCache {
         self.services.values().map(Arc::as_ref)
     }
 
+    /// A namespace's Services, ordered by name.
+    pub fn services_in(&self, namespace: &str) -> impl Iterator<Item = &Service> {
+        let from_first = self.services.range((namespace.to_owned(), String::new())..);
+        from_first.take_while(move |(name, _)| name.0 == namespace).map(|(_, service)| service.as_ref())
+    }
+
     pub fn service_names(&self) -> impl Iterator<Item = &Name> {
         self.services.keys()
     }
