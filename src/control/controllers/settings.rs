@@ -139,7 +139,7 @@ pub fn all(settings: Settings) -> Vec<Arc<dyn Controller>> {
         )),
         Arc::new(AttributesClassProtection::default()),
         Arc::new(EphemeralVolumeController),
-        Arc::new(OrphanedPodController),
+        Arc::new(OrphanedPodController::default()),
         Arc::new(ResourceClaimController),
         Arc::new(LoadBalancerController::new(settings.load_balancer, settings.node_ports.0..=settings.node_ports.1)),
         Arc::new(IngressClassController),

@@ -6,6 +6,7 @@
 use crate::NodeSummary;
 use k8s_openapi::api::core::v1::{Namespace, Node};
 use raftsman_api::orphans::{OrphanedPod, Orphans, REMOVE_PODS_ANNOTATION, ordered_removals};
+use raftsman_reconciler::index::TermIndex;
 use raftsman_reconciler::objects::{self, NAMESPACES, NODES};
 use raftsman_reconciler::{Action, Controller, Now, Plan, WorkKey};
 use raftsman_state::Key;
@@ -14,7 +15,19 @@ use serde_json::json;
 use std::sync::Arc;
 
 /// The controller that orders nodes to terminate such pods.
-pub struct OrphanedPodController;
+pub struct OrphanedPodController {
+    nodes_by_namespace: TermIndex,
+}
+
+impl Default for OrphanedPodController {
+    fn default() -> Self {
+        Self { nodes_by_namespace: TermIndex::new(&NODES, orphan_namespaces) }
+    }
+}
+
+fn orphan_namespaces(node: &Object) -> Vec<String> {
+    NodeSummary::of(node).orphan_namespaces.iter().cloned().collect()
+}
 
 fn has_orphaned_pods(node: &Object) -> bool {
     !NodeSummary::of(node).orphan_namespaces.is_empty()
@@ -46,8 +59,13 @@ impl Controller for OrphanedPodController {
         if key.resource == *NODES && !change.deleted && has_orphaned_pods(&change.object) {
             return vec![key.clone()];
         }
+
         let deletion_begins = change.object.meta.deleting && change.previous.iter().all(|before| !before.meta.deleting);
-        if key.resource == *NAMESPACES && deletion_begins { self.all_keys(view) } else { Vec::new() }
+        if key.resource != *NAMESPACES || !deletion_begins {
+            return Vec::new();
+        }
+
+        self.nodes_by_namespace.find(view, key.name()).into_iter().map(|node| node.key.clone()).collect()
     }
 
     fn all_keys(&self, view: &View) -> Vec<WorkKey> {

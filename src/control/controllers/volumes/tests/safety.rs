@@ -214,6 +214,17 @@ fn orphaned_pods_end_only_with_a_namespace_that_is_deleted_after_their_creation(
     let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1", "annotations": {REPORT_ANNOTATION: report}}});
     let key = cluster.put(node).key.clone();
 
-    cluster.settle(&[&OrphanedPodController]);
+    let controller = OrphanedPodController::default();
+    cluster.settle(&[&controller]);
     assert_eq!(cluster.json(&key).at("metadata.annotations")[REMOVE_PODS_ANNOTATION], "in-deleted,in-terminating");
+
+    for (name, expected) in [("unrelated", Vec::new()), ("alive", vec![key])] {
+        let revision = cluster.view().revision();
+        cluster.delete(namespace(name), None, None);
+
+        let view = cluster.view();
+        let changes = view.changes_after(&NAMESPACES, revision).unwrap();
+        let affected: Vec<Key> = changes.flat_map(|change| controller.affected_keys(change, &view)).collect();
+        assert_eq!(affected, expected, "{name}");
+    }
 }
