@@ -1,6 +1,8 @@
 //! Reconciles the node's network: its own configuration, routes to peers, host ports, network policies and Services.
 
 mod service_sync;
+#[cfg(test)]
+mod tests;
 
 use super::dns::UpstreamDns;
 use super::federation::remote_clusters;
@@ -91,8 +93,9 @@ pub struct NetworkReconciler {
     localhost_ports: LocalhostPorts,
     /// This node's zone, for topology-aware routing.
     zone: Option<String>,
-    /// The nodes behind NAT with their private networks, on which the choice of endpoints depends.
-    private_networks: BTreeMap<String, String>,
+    /// Each node's private network, on which the choice of endpoints depends. A node that is not behind NAT is listed
+    /// too: from behind NAT it is unreachable, while an unknown node counts as reachable.
+    private_networks: BTreeMap<String, Option<String>>,
 }
 
 impl NetworkReconciler {
@@ -100,7 +103,7 @@ impl NetworkReconciler {
         let dirty_services = context.cache.read().service_names().cloned().collect();
         let private_networks = {
             let cache = context.cache.read();
-            cache.nodes().filter_map(|(name, node)| Some((name.clone(), private_network(node)?.to_owned()))).collect()
+            cache.nodes().map(|(name, node)| (name.clone(), private_network(node).map(str::to_owned))).collect()
         };
 
         Self {
@@ -210,13 +213,13 @@ impl NetworkReconciler {
 
     fn update_private_network(&mut self, node: String) {
         let cache = self.context.cache.read();
-        let current = cache.node(&node).and_then(|node| private_network(node));
-        let previous = match current {
-            Some(network) => self.private_networks.insert(node.clone(), network.to_owned()),
+        let current = cache.node(&node).map(|node| private_network(node).map(str::to_owned));
+        let previous = match &current {
+            Some(network) => self.private_networks.insert(node.clone(), network.clone()),
             None => self.private_networks.remove(&node),
         };
 
-        match previous.as_deref() == current {
+        match previous == current {
             true => {}
             false if node == self.context.config.name => self.dirty_services.extend(cache.service_names().cloned()),
             false => self.dirty_services.extend(cache.services_on(&node)),

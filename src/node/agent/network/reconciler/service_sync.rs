@@ -55,7 +55,7 @@ impl NetworkReconciler {
     }
 
     /// The dirty Services whose entries differ from what was last sent to the network.
-    fn changed_services(&mut self) -> Vec<(Name, Option<Arc<ServiceEntry>>)> {
+    pub(super) fn changed_services(&mut self) -> Vec<(Name, Option<Arc<ServiceEntry>>)> {
         let cache = self.context.cache.read();
         let own = &self.context.config.name;
         let mut changed = BTreeMap::new();
