@@ -140,7 +140,7 @@ pub(crate) async fn precompute(store: &dyn Store) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raftsman_state::Body;
+    use raftsman_state::{Body, Meta, Op, State, Txn};
     use raftsman_util::splitmix::SplitMix64;
     use serde_json::json;
 
@@ -163,22 +163,63 @@ mod tests {
     #[test]
     fn following_a_pods_versions_gives_the_digest_of_a_fresh_read() {
         let key = Key::new(&Resource::from("pods"), "x", "p");
-        let mut random = SplitMix64::new(0);
-        let mut parts = [false; 4];
-        let mut previous: Option<PodDigest> = None;
 
-        for revision in 1..200 {
-            parts[random.below(4) as usize] ^= true;
+        for seed in 0..10 {
+            let mut random = SplitMix64::new(seed);
+            let mut parts = [false; 4];
+            let mut previous: Option<PodDigest> = None;
 
-            // Two objects, because each keeps its first digest.
-            let body = Body::plain(pod_json(parts));
-            let pod = Object::new(key.clone(), Arc::default(), &body, revision);
-            let copy = Object::new(key.clone(), Arc::default(), &body, revision);
+            for revision in 1..100 {
+                // A reader may skip versions.
+                for _ in 0..random.below(3) {
+                    parts[random.below(4) as usize] ^= true;
+                }
 
-            let followed = PodDigest::of(&pod, previous.as_ref());
-            let fresh = PodDigest::of(&copy, None);
-            assert_eq!((followed.digest, &followed.references), (fresh.digest, &fresh.references), "{parts:?}");
-            previous = Some(followed.clone());
+                // Two objects, because each keeps its first digest.
+                let body = Body::plain(pod_json(parts));
+                let pod = Object::new(key.clone(), Arc::default(), &body, revision);
+                let copy = Object::new(key.clone(), Arc::default(), &body, revision);
+
+                let followed = PodDigest::of(&pod, previous.as_ref());
+                let fresh = PodDigest::of(&copy, None);
+                assert_eq!(followed.digest, fresh.digest, "seed {seed}, revision {revision}");
+                assert_eq!(followed.references, fresh.references, "seed {seed}, revision {revision}");
+                previous = Some(followed.clone());
+            }
+        }
+    }
+
+    #[test]
+    fn following_changes_finds_the_bound_pods_that_a_scan_finds_newer() {
+        let pods = Resource::from("pods");
+        let unbound = Arc::new(Meta::default());
+        let bound = Arc::new(Meta { index: vec![(POD_NODE.into(), "n1".into())], ..Meta::default() });
+
+        for seed in 0..20 {
+            let mut random = SplitMix64::new(seed);
+            let mut state = State::default();
+
+            for step in 0..50 {
+                let since = state.view().revision();
+                for _ in 0..random.below(5) {
+                    let key = Key::new(&pods, "x", &random.below(6).to_string());
+                    let op = match random.below(8) {
+                        0 => Op::Compact { resource: pods.clone(), floor: state.view().revision() },
+                        1 => Op::Delete { key },
+                        2 | 3 => Op::Put { key, meta: unbound.clone(), body: Body::plain("{}") },
+                        _ => Op::Put { key, meta: bound.clone(), body: Body::plain("{}") },
+                    };
+                    state.apply(1, &Txn { ops: vec![op], ..Txn::default() });
+                }
+
+                let view = state.view();
+                let mut followed: Vec<_> = bound_pods_after(&view, since).iter().filter_map(Weak::upgrade).collect();
+                followed.sort_by(|a, b| a.key.cmp(&b.key));
+
+                let newer = view.list(&pods, None).filter(|pod| pod.revision > since);
+                let expected: Vec<_> = newer.filter(|pod| !pod.meta.index.is_empty()).cloned().collect();
+                assert_eq!(followed, expected, "seed {seed}, step {step}");
+            }
         }
     }
 

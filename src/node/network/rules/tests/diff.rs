@@ -1,9 +1,10 @@
 use crate::interface::{Affinity, Endpoint, IpFamily, Protocol, ServiceEntry, ServicePort, ServiceUpdate};
 use crate::rules::diff::{Change, diff};
 use crate::rules::model::{Balancer, Frontend, Ruleset, Slot, SourceRanges, Target};
+use crate::rules::render::render_service;
 use crate::rules::service_map::ServiceMap;
 use proptest::prelude::*;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
@@ -155,6 +156,35 @@ fn incremental_update(old: &[Arc<ServiceEntry>], new: &[Arc<ServiceEntry>]) -> S
     ServiceUpdate::Changed(gone.chain(changed).collect())
 }
 
+fn rules_of_frontend(rules: &Ruleset, frontend: Frontend) -> Ruleset {
+    let mut part = rules.clone();
+    part.retain_frontends(|other| *other == frontend);
+    part.members.clear();
+    part
+}
+
+/// Renders all Services from scratch. A contested frontend stays with its first owner, which depends on the order of
+/// updates, so a claim that matches `current` takes precedence.
+fn rebuild(services: &[Arc<ServiceEntry>], current: &Ruleset) -> Ruleset {
+    let mut all = Ruleset::default();
+    let mut claims: BTreeMap<Frontend, Vec<Ruleset>> = BTreeMap::new();
+
+    for service in services {
+        let rules = render_service(service, IpFamily::V4, None);
+        all.members.extend(rules.members.iter().copied());
+        for frontend in rules.frontends() {
+            claims.entry(frontend).or_default().push(rules_of_frontend(&rules, frontend));
+        }
+    }
+
+    for (frontend, candidates) in claims {
+        let programmed = rules_of_frontend(current, frontend);
+        all.merge(if candidates.contains(&programmed) { &programmed } else { &candidates[0] });
+    }
+
+    all
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
@@ -181,11 +211,7 @@ proptest! {
             }
 
             prop_assert_eq!(&kernel.rules, &service_map.snapshot());
-            // Every frontend is present, whichever Service owns a contested one.
-            let frontends: BTreeSet<_> = services.iter()
-                .flat_map(|s| crate::rules::render::render_service(s, IpFamily::V4, None).frontends())
-                .collect();
-            prop_assert_eq!(kernel.rules.frontends(), frontends);
+            prop_assert_eq!(&kernel.rules, &rebuild(&services, &kernel.rules));
             before = services;
         }
     }
