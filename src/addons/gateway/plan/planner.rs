@@ -161,7 +161,8 @@ impl Planner {
         if let Some(state) = &mut self.state {
             let empty = HostRecord::default();
             let old_record = old.as_ref().map_or(&empty, |old| &old.record);
-            state.owners.note_record_change(old_record, new.map_or(&empty, |new| &new.record));
+            let new_record = new.map_or(&empty, |new| &new.record);
+            state.owners.note_record_change(old_record, new_record, self.record.as_ref());
 
             let auth_services = &state.ingresses.auth_services.recorded;
             self.is_outdated |= new.is_some_and(|new| new.record.auth_services != *auth_services);
@@ -343,7 +344,7 @@ impl State {
 
     /// Returns whether it may have changed.
     fn update_record(&mut self, record: &mut HostRecord) -> bool {
-        let have_owners_changed = self.owners.update_record(record);
+        let have_owners_changed = self.owners.update_record(record, &mut self.schedule);
         let Some(conflicts) = self.conflicts.take() else { return have_owners_changed };
 
         record.conflicts = conflicts;

@@ -71,7 +71,7 @@ impl HostOwners {
             owners.outdated.insert(HostKey::shared(host));
         }
         for record in previous {
-            owners.note_record_change(&HostRecord::default(), record);
+            owners.note_record_change(&HostRecord::default(), record, None);
         }
 
         owners
@@ -121,9 +121,15 @@ impl HostOwners {
         self.dropped.get(namespace).is_some_and(|tasks| tasks.contains(task))
     }
 
-    pub fn note_record_change(&mut self, old: &HostRecord, new: &HostRecord) {
+    /// `planned` is the record of the last plan. An entry that is only copied from there changes no resolution.
+    pub fn note_record_change(&mut self, old: &HostRecord, new: &HostRecord, planned: Option<&HostRecord>) {
         old.for_each_difference(new, |address, host| {
-            self.outdated.insert(HostKey { address: address.into(), host: HostPattern::parse(host) });
+            let is_copied = old.owner(address, host).is_none()
+                && planned.is_some_and(|planned| planned.owner(address, host) == new.owner(address, host));
+
+            if !is_copied {
+                self.outdated.insert(HostKey { address: address.into(), host: HostPattern::parse(host) });
+            }
         });
     }
 
@@ -189,14 +195,7 @@ impl HostOwners {
         let Some(Resolved { is_new, owner, consulted }) = resolved else { return BTreeSet::new() };
         let position = Position { address, is_new, host };
 
-        for namespace in consulted {
-            if let Some(positions) = self.dependents.get_mut(&namespace)
-                && positions.remove(&position)
-                && positions.is_empty()
-            {
-                self.dependents.remove(&namespace);
-            }
-        }
+        self.remove_dependent(&position, &consulted);
         if self.refusals.remove(&position).is_some() {
             schedule.add(Task::ConflictWarnings);
         }
@@ -227,6 +226,17 @@ impl HostOwners {
         let consulted = consulted.into_iter().collect();
         self.resolved.insert((address, ByDomain(host)), Resolved { is_new, owner, consulted });
         affected
+    }
+
+    fn remove_dependent(&mut self, position: &Position, consulted: &[Arc<str>]) {
+        for namespace in consulted {
+            if let Some(positions) = self.dependents.get_mut(namespace)
+                && positions.remove(position)
+                && positions.is_empty()
+            {
+                self.dependents.remove(namespace);
+            }
+        }
     }
 
     fn take_dependents(&mut self, namespace: &str, first: &Position) -> BTreeSet<Position> {
@@ -263,7 +273,7 @@ impl HostOwners {
     }
 
     /// Enters the results of the last update into the record. Returns whether that has changed it.
-    pub fn update_record(&mut self, record: &mut HostRecord) -> bool {
+    pub fn update_record(&mut self, record: &mut HostRecord, schedule: &mut Schedule) -> bool {
         let mut has_changed = false;
 
         for (key, owner) in std::mem::take(&mut self.new_owners) {
@@ -271,12 +281,40 @@ impl HostOwners {
                 && record.set_owner(&key.address, host, owner.as_deref())
             {
                 // The record is an input of the next plan.
-                self.outdated.insert(key);
+                if !self.move_to_recorded(&key, schedule) {
+                    self.outdated.insert(key);
+                }
                 has_changed = true;
             }
         }
 
         has_changed
+    }
+
+    /// Gives a new host the position of a recorded one. Returns `false` unless the host is new and has an owner.
+    ///
+    /// Resolving it again would have the same result, but would also wake all hosts for which its owner lacks room. The
+    /// move frees no room for them, and those that had room are recorded too.
+    fn move_to_recorded(&mut self, key: &HostKey, schedule: &mut Schedule) -> bool {
+        let HostKey { address, host } = key.clone();
+        let resolved = self.resolved.get_mut(&(Arc::clone(&address), ByDomain(host.clone())));
+        let Some(resolved) = resolved.filter(|resolved| resolved.is_new) else { return false };
+        let Some(owner) = resolved.owner.clone() else { return false };
+
+        resolved.is_new = false;
+        let consulted = std::mem::take(&mut resolved.consulted);
+
+        let old = Position { address, is_new: true, host };
+        let new = Position { is_new: false, ..old.clone() };
+        self.remove_dependent(&old, &consulted);
+        self.room.remove(&owner, &old);
+        self.room.insert(&owner, &new);
+
+        if let Some(refusals) = self.refusals.remove(&old) {
+            self.refusals.insert(new, refusals);
+            schedule.add(Task::ConflictWarnings);
+        }
+        true
     }
 
     /// An equal pattern, which shares its text with the claims on the shared address.

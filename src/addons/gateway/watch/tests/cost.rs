@@ -2,9 +2,9 @@
 //! anything for each object would make them grow with the objects.
 
 use crate::watch::reflector::Change;
-use crate::watch::tests::Replica;
 use crate::watch::tests::allocator::ALLOCATIONS;
 use crate::watch::tests::objects::{secret, service, simple_gateway, simple_ingress, simple_route, tenant};
+use crate::watch::tests::{Replica, record_object};
 use serde_json::{Value, json};
 
 fn ingress(name: &str, host: &str, secret: &str) -> Value {
@@ -68,5 +68,43 @@ fn one_change_costs_the_same_among_twenty_times_the_objects() {
     // Trees are a level deeper. One allocation for each object would add 950.
     for ((name, among_few), (_, among_many)) in few.iter().zip(&many) {
         assert!(*among_many < among_few + 150, "{name}: {few:?} {many:?}");
+    }
+}
+
+/// The allocations for a tenant's next two hosts, after another has claimed `count`. The record is stored between them.
+fn allocations_after_hosts(count: usize) -> [usize; 2] {
+    let mut replica = Replica::new(512 << 20);
+    for object in [tenant("a"), tenant("b"), service("a", "web", 0)] {
+        replica.put(&object);
+    }
+    replica.plan();
+
+    let label = "x".repeat(60);
+    let mut crowded = simple_ingress("b", "crowded", "");
+    crowded["spec"]["rules"] =
+        (0..count).map(|number| json!({ "host": format!("h{number:04}.{label}.test") })).collect();
+    replica.put(&crowded);
+    replica.plan();
+    assert!(replica.writes.warnings.iter().any(|warning| warning.reason == "TooManyHosts"));
+
+    ["first", "second"].map(|name| {
+        replica.put(&simple_ingress("a", name, &format!("{name}.test")));
+        let before = ALLOCATIONS.get();
+        replica.plan();
+        let allocations = ALLOCATIONS.get() - before;
+
+        replica.put(&record_object(&replica.record()));
+        allocations
+    })
+}
+
+#[test]
+fn recording_a_tenants_hosts_does_not_resolve_its_refused_ones_again() {
+    let few = allocations_after_hosts(300);
+    let many = allocations_after_hosts(1500);
+
+    // One allocation for each refused host would add 1200.
+    for (after_few, after_many) in few.iter().zip(&many) {
+        assert!(*after_many < after_few + 150, "{few:?} {many:?}");
     }
 }
