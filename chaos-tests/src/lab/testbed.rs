@@ -191,6 +191,16 @@ impl Lab {
         self.cgroups(subpath).into_values().flatten().collect()
     }
 
+    /// The processes of a host that run this hidden subcommand.
+    pub fn processes(&self, host: &str, subcommand: &str) -> Vec<i32> {
+        let runs_it = |pid: &i32| {
+            let arguments = std::fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+            arguments.split('\0').nth(1) == Some(subcommand)
+        };
+
+        self.pids(host).into_iter().filter(runs_it).collect()
+    }
+
     /// The non-empty cgroups in a subtree of the cluster's cgroup, including its root, with the PIDs in each.
     pub fn cgroups(&self, subpath: &str) -> BTreeMap<String, Vec<i32>> {
         let mut pids_by_cgroup: BTreeMap<String, Vec<i32>> = BTreeMap::new();

@@ -9,6 +9,7 @@ const BLANK: u64 = 0;
 
 /// Every write has a new version, and a block's content names its number and version. So a stale, torn or misplaced
 /// block differs from every content that is allowed.
+#[derive(Clone)]
 pub struct BlockModel {
     /// For each block, its last acknowledged version, and those that were sent after it.
     allowed: Vec<Vec<u64>>,
@@ -55,6 +56,20 @@ impl BlockModel {
 
         Ok(())
     }
+
+    /// Checks a copy of the whole file, which was taken at some time between this state and `later`.
+    pub fn check_copy(mut self, later: &Self, data: &[u8]) -> Result<(), String> {
+        let expected = self.allowed.len() * BLOCK_BYTES;
+        if data.len() != expected {
+            return Err(format!("the file has {} bytes instead of {expected}", data.len()));
+        }
+
+        for versions in &mut self.allowed {
+            versions.extend(self.last_version + 1..=later.last_version);
+        }
+
+        self.check(0, data)
+    }
 }
 
 const STAMP_BYTES: usize = 32;
@@ -85,5 +100,19 @@ mod tests {
         for wrong in [stale.data(), content(0, BLANK), torn, content(1, pending.version)] {
             assert!(model.check(0, &wrong).is_err());
         }
+    }
+
+    #[test]
+    fn a_copy_is_whole_and_from_the_time_of_its_backup() {
+        let mut model = BlockModel::new(2);
+        let [(stale, _), (first, start), (second, _), (_, end), (future, _)] = [(); 5].map(|()| {
+            let write = model.begin(0..2);
+            model.acknowledge(&write);
+            (write.data(), model.clone())
+        });
+        let is_accepted = |data: &[u8]| start.clone().check_copy(&end, data).is_ok();
+
+        assert!(is_accepted(&first) && is_accepted(&second));
+        assert!(!is_accepted(&stale) && !is_accepted(&future) && !is_accepted(&first[..BLOCK_BYTES]));
     }
 }

@@ -9,7 +9,7 @@ use anyhow::{Result, bail};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::ops::Range;
@@ -19,13 +19,17 @@ use std::time::Duration;
 pub const IMAGE: &str = "python";
 pub const IMAGE_REFERENCE: &str = "raftsman.local/python:1";
 
-const BLOCKS: usize = 12 << 10;
-/// The others stay holes, so that writes keep allocating.
-const PREFILLED_BLOCKS: usize = BLOCKS / 4 * 3;
+/// It fills the volume's log within seconds, so a copy that returns later needs a transfer.
+const HEAVY: Profile = Profile {
+    volume_size: "128Mi",
+    blocks: 12 << 10,
+    prefilled_blocks: 9 << 10,
+    max_blocks_per_write: 32,
+    write_interval: Duration::from_millis(10),
+    node_port: NODE_PORT,
+};
+
 const BLOCKS_PER_SWEEP_REQUEST: usize = 256;
-/// On average that fills the volume's log within seconds, so a copy that returns later needs a transfer.
-const MAX_BLOCKS_PER_WRITE: usize = 32;
-const WRITE_INTERVAL: Duration = Duration::from_millis(10);
 /// The writes that show that the volume works.
 const WRITES_PER_ROUND: u64 = 20;
 
@@ -33,20 +37,46 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
 const RECONNECT_DELAY: Duration = Duration::from_millis(100);
 
-pub fn workload() -> Workload {
-    let command = json!(["python3", "-c", include_str!("block_server.py"), (BLOCKS * BLOCK_BYTES).to_string()]);
-    let container = json!({ "image": IMAGE_REFERENCE, "command": command });
+/// The size and the pace of a writer.
+#[derive(Clone, Copy)]
+pub struct Profile {
+    pub volume_size: &'static str,
+    /// A multiple of [`BLOCKS_PER_SWEEP_REQUEST`], like `prefilled_blocks`.
+    pub blocks: usize,
+    /// They are written whenever the writer starts. The others begin as holes, so that writes keep allocating.
+    pub prefilled_blocks: usize,
+    pub max_blocks_per_write: usize,
+    /// Less than the 2 s after which the pod closes an idle connection.
+    pub write_interval: Duration,
+    pub node_port: u16,
+}
 
-    Workload { kind: "Deployment", container, mount_path: "/data", port: 7000, size: "128Mi" }
+impl Profile {
+    pub fn workload(&self) -> Workload {
+        let file_bytes = self.blocks * BLOCK_BYTES;
+        let command = json!(["python3", "-c", include_str!("block_server.py"), file_bytes.to_string()]);
+        let container = json!({ "image": IMAGE_REFERENCE, "command": command });
+
+        Workload { kind: "Deployment", container, mount_path: "/data", port: 7000, size: self.volume_size }
+    }
+
+    pub fn service(&self) -> Value {
+        let mut service = self.workload().service();
+        service["spec"]["ports"][0]["nodePort"] = self.node_port.into();
+        // A pod that has been given up stays in reach, so that it shows if it still runs.
+        service["spec"]["publishNotReadyAddresses"] = true.into();
+
+        service
+    }
+}
+
+pub fn workload() -> Workload {
+    HEAVY.workload()
 }
 
 /// Applies the pod and its Service, but not its claim.
 pub fn deploy(c: &Cluster) -> Result<()> {
-    let mut service = workload().service();
-    // A pod that has been given up stays in reach, so that it shows if it still runs.
-    service["spec"]["publishNotReadyAddresses"] = true.into();
-
-    c.apply(&format!("{}\n{service}", workload().controller())).map(drop)
+    c.apply(&format!("{}\n{}", workload().controller(), HEAVY.service())).map(drop)
 }
 
 #[derive(Debug, Default)]
@@ -70,26 +100,44 @@ impl From<io::Error> for Interruption {
     }
 }
 
-#[derive(Default)]
 pub struct BlockWriter {
+    profile: Profile,
+    model: Mutex<BlockModel>,
     progress: Mutex<Progress>,
     stopped: AtomicBool,
 }
 
 impl BlockWriter {
-    /// Writes while `faults` runs, and checks all blocks before and after.
+    /// For a new volume.
+    pub fn new(profile: Profile) -> Self {
+        let model = Mutex::new(BlockModel::new(profile.blocks));
+
+        Self { profile, model, progress: Mutex::default(), stopped: AtomicBool::default() }
+    }
+
+    /// [`Self::write_while`] for a new volume of [`workload`].
     pub fn write_during(c: &Cluster, seed: u64, faults: impl FnOnce(&Self) -> Result<()>) -> Result<()> {
-        let writer = Self::default();
-        let addresses = c.node_addresses(NODE_PORT)?;
+        Self::new(HEAVY).write_while(c, seed, faults)
+    }
+
+    /// Writes while `faults` runs, and checks all blocks before and after. What earlier calls wrote must be there too.
+    pub fn write_while(&self, c: &Cluster, seed: u64, faults: impl FnOnce(&Self) -> Result<()>) -> Result<()> {
+        let addresses = c.node_addresses(self.profile.node_port)?;
+        self.stopped.store(false, Relaxed);
 
         std::thread::scope(|scope| {
-            scope.spawn(|| writer.run(&addresses, seed));
-            let result = writer.check_all(c).and_then(|()| faults(&writer)).and_then(|()| writer.check_all(c));
-            writer.stopped.store(true, Relaxed);
+            scope.spawn(|| self.run(&addresses, seed));
+            let result = self.check_all(c).and_then(|()| faults(self)).and_then(|()| self.check_all(c));
+            self.stopped.store(true, Relaxed);
 
             // It is the cause of whatever else has failed.
-            writer.ensure_no_violation().and(result)
+            self.ensure_no_violation().and(result)
         })
+    }
+
+    /// What the blocks may hold now.
+    pub fn model(&self) -> BlockModel {
+        self.model.lock().clone()
     }
 
     /// Waits until every block has been read, and more have been written.
@@ -132,8 +180,7 @@ impl BlockWriter {
     }
 
     fn run(&self, addresses: &[SocketAddr], seed: u64) {
-        let mut client =
-            Client { writer: self, model: BlockModel::new(BLOCKS), rng: StdRng::seed_from_u64(seed), prefilled: 0 };
+        let mut client = Client { writer: self, rng: StdRng::seed_from_u64(seed), prefilled: 0 };
 
         for address in addresses.iter().cycle().take_while(|_| !self.stopped.load(Relaxed)) {
             match client.work(*address) {
@@ -165,7 +212,6 @@ impl BlockWriter {
 
 struct Client<'a> {
     writer: &'a BlockWriter,
-    model: BlockModel,
     rng: StdRng,
     prefilled: usize,
 }
@@ -184,7 +230,7 @@ impl Client<'_> {
             self.writer.progress.lock().is_sweep_wanted = true;
         }
 
-        while self.prefilled < PREFILLED_BLOCKS {
+        while self.prefilled < self.writer.profile.prefilled_blocks {
             self.write(&mut stream, self.prefilled..self.prefilled + BLOCKS_PER_SWEEP_REQUEST)?;
             self.prefilled += BLOCKS_PER_SWEEP_REQUEST;
         }
@@ -195,15 +241,16 @@ impl Client<'_> {
             let [to_read, to_write] = [(); 2].map(|()| self.random_blocks());
             self.read(&mut stream, to_read)?;
             self.write(&mut stream, to_write)?;
-            std::thread::sleep(WRITE_INTERVAL);
+            std::thread::sleep(self.writer.profile.write_interval);
         }
         Ok(())
     }
 
     fn random_blocks(&mut self) -> Range<usize> {
-        let first = self.rng.random_range(0..BLOCKS);
+        let Profile { blocks, max_blocks_per_write, .. } = self.writer.profile;
+        let first = self.rng.random_range(0..blocks);
 
-        first..BLOCKS.min(first + self.rng.random_range(1..=MAX_BLOCKS_PER_WRITE))
+        first..blocks.min(first + self.rng.random_range(1..=max_blocks_per_write))
     }
 
     /// An interrupted sweep starts again on the next connection.
@@ -216,7 +263,7 @@ impl Client<'_> {
             }
         }
 
-        for first in (0..BLOCKS).step_by(BLOCKS_PER_SWEEP_REQUEST) {
+        for first in (0..self.writer.profile.blocks).step_by(BLOCKS_PER_SWEEP_REQUEST) {
             self.read(stream, first..first + BLOCKS_PER_SWEEP_REQUEST)?;
         }
 
@@ -229,14 +276,14 @@ impl Client<'_> {
 
         let mut data = vec![0; blocks.len() * BLOCK_BYTES];
         stream.read_exact(&mut data)?;
-        self.model.check(blocks.start, &data).map_err(Interruption::Violation)
+        self.writer.model.lock().check(blocks.start, &data).map_err(Interruption::Violation)
     }
 
     fn write(&mut self, stream: &mut TcpStream, blocks: Range<usize>) -> Result<(), Interruption> {
-        let write = self.model.begin(blocks);
+        let write = self.writer.model.lock().begin(blocks);
         request(stream, b'w', &write.blocks, &write.data())?;
 
-        self.model.acknowledge(&write);
+        self.writer.model.lock().acknowledge(&write);
         self.writer.progress.lock().writes += 1;
         Ok(())
     }

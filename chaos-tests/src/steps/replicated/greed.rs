@@ -112,7 +112,7 @@ fn peak_memory_during(testbed: &Testbed, work: impl FnOnce() -> Result<()> + Sen
 
         let mut peak = 0;
         while !work.is_finished() {
-            let processes = testbed.nodes().flat_map(|node| testbed.processes(node, "volume-process"));
+            let processes = testbed.nodes().flat_map(|node| testbed.lab.processes(node, "volume-process"));
             peak = processes.filter_map(private_memory).fold(peak, u64::max);
             std::thread::sleep(SAMPLE_INTERVAL);
         }

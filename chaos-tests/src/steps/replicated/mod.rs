@@ -2,8 +2,8 @@
 //!
 //! `RAFTSMAN_VOLUME_FAULTS`, `RAFTSMAN_VOLUME_FAILOVERS` and `RAFTSMAN_VOLUME_SEED` set the length of a run and its faults.
 
-mod block_model;
-mod block_writer;
+pub(crate) mod block_model;
+pub(crate) mod block_writer;
 mod databases;
 mod faults;
 mod four_nodes;
@@ -11,7 +11,7 @@ mod greed;
 mod operations;
 mod schedule;
 mod testbed;
-mod workload;
+pub(crate) mod workload;
 
 use crate::steps::{Step, deploy};
 

@@ -199,19 +199,9 @@ impl Testbed {
         Ok(cut)
     }
 
-    /// The processes of a node that run this hidden subcommand.
-    pub fn processes(&self, node: &str, subcommand: &str) -> Vec<i32> {
-        let runs_it = |pid: &i32| {
-            let arguments = fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-            arguments.split('\0').nth(1) == Some(subcommand)
-        };
-
-        self.lab.pids(node).into_iter().filter(runs_it).collect()
-    }
-
-    /// Signals each of [`Testbed::processes`].
+    /// Signals each of [`Lab::processes`].
     pub fn signal(&self, node: &str, subcommand: &str, signal: Signal) -> Result<()> {
-        let pids = self.processes(node, subcommand);
+        let pids = self.lab.processes(node, subcommand);
         ensure!(!pids.is_empty(), "{node} runs no {subcommand}");
 
         pids.into_iter().try_for_each(|pid| Ok(kill(Pid::from_raw(pid), signal)?))

@@ -12,7 +12,7 @@ mod generator;
 mod grants;
 mod isolation;
 mod kubeconfig;
-mod manifests;
+pub(crate) mod manifests;
 mod monitor;
 mod netns;
 mod node_limits;
