@@ -47,6 +47,7 @@ for argument in "$@"; do
   [ "$previous" != --opensearch ] || isolate+=(--forward "$argument")
   case $argument in
   --opensearch=*) isolate+=(--forward "${argument#*=}") ;;
+  --endurance | --endurance=*) [ -f "$images/python.tar" ] || scripts/images.sh "$images" python ;;
   --keep) isolate+=(--expose) ;;
   # These start no cluster, and need no root.
   --list | --print | --summary | --summary=*) isolate=(); break ;;

@@ -65,16 +65,18 @@ pub fn write_schedule(out: &Path, schedule: &Schedule) -> Result<()> {
     std::fs::write(out.join(SCHEDULE), text).context(SCHEDULE)
 }
 
-/// Checks a record, writes its report and logs a summary.
+/// Checks a record, writes its report and logs a summary. `extra` are the results of the caller's own checks.
 pub fn write_report(
     out: &Path,
     schedule: &Schedule,
     record: &RunRecord,
+    extra: Vec<CheckResult>,
     rerun_command: String,
     log: fn(&str),
 ) -> Result<Vec<CheckResult>> {
     let mut results = check_all(record);
     results.extend(check_disk_stalls(&schedule.scenario, record));
+    results.extend(extra);
 
     let model = ReportModel::new(record, schedule, &results, rerun_command);
     let report = out.join(REPORT);

@@ -183,7 +183,7 @@ async fn run_scenario(options: &Options, stop: Arc<AtomicBool>) -> Result<bool> 
 
         // The report links to the cluster's logs only if the cluster stays.
         record.dashboard.take_if(|_| !options.keep);
-        write_report(&options.out, &schedule, &record, rerun_command, print_line)
+        write_report(&options.out, &schedule, &record, Vec::new(), rerun_command, print_line)
     });
     let disposed = dispose_of_cluster(options, lab).await;
     let passed = checks?.iter().all(|check| check.outcome.is_ok());

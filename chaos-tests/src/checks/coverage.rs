@@ -2,7 +2,7 @@
 //!
 //! Two groups of checks are not required, because they belong to other lanes of `scripts/test.sh`:
 //!
-//! - `endurance`: the leak checks, which compare many rounds on one cluster.
+//! - `endurance`: the leak checks, which compare many rounds on one cluster, and the checks of its additional load.
 //! - `opensearch`: the delivery of logs, which a chaos run checks only if `--opensearch` names a server.
 
 use super::{DISK_STALL_INVARIANT, NOT_EXERCISED, check_all};

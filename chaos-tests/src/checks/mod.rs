@@ -8,6 +8,7 @@ mod daemon_set;
 mod default_route;
 mod deployment;
 mod disk_stall;
+pub(crate) mod endurance;
 mod failed_requests;
 mod faults;
 mod gaps;

@@ -2,7 +2,7 @@
 //!
 //! Each round is a complete chaos run whose record is checked, reported and dropped, so memory and checking time do not
 //! depend on the length of the run. A round's objects are deleted before the hosts are measured. Events, Jobs and
-//! volumes then do not count as growth, and tolerances can be tight.
+//! volumes then do not count as growth, and tolerances can be tight. Only one replicated volume and its backups stay.
 //!
 //! The run's minutes are wall-clock time from the cluster's start. The comparison needs three rounds, which always run,
 //! so a short run on a slow machine takes longer. The seed and the minutes determine each round's schedule, but the
@@ -11,17 +11,21 @@
 //! Memory that a master frees when it loses leadership is not checked. `chaos-tests/bugs/leak.patch` plants a leak that
 //! the checks must find.
 
+mod load;
 mod sampler;
 
 use crate::checks::DISK_STALL_INVARIANT;
+use crate::checks::endurance::ENDURANCE_INVARIANTS;
 use crate::cluster::Cluster;
 use crate::lab::Lab;
 use crate::report::{EnduranceReport, RoundResult};
 use crate::results::{REPORT, USAGE, round_dir, write_report, write_schedule};
-use crate::runner::{Load, run_schedule};
+use crate::runner::run_schedule;
 use crate::schedule::{SPARED_HOSTS, SPARED_MASTER, Schedule, should_start_round};
-use crate::workloads::{CHURN_CRD_SELECTOR, Churn, NAMESPACES, Workload};
+use crate::workloads::{CHURN_CRD_SELECTOR, NAMESPACES, replicated_volume, volume_backups};
 use anyhow::{Context, Result, ensure};
+use load::EnduranceLoad;
+use raftsman_api::tenant;
 use raftsman_chaos::usage::{HostUsage, UsageSample};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -37,13 +41,9 @@ const MEASUREMENT_TIMEOUT: Duration = Duration::from_secs(60);
 const MEASUREMENTS: usize = 3;
 /// In total, longer than the 15 s for which a node tracks a removed endpoint and the 10 s after which idle threads exit.
 const MEASUREMENT_DELAY: Duration = Duration::from_secs(7);
-/// At their usual pace, the workloads and the churn saturate two CPUs. The invariants with a time limit would then
-/// measure the machine's run queue.
-const THINK_TIME_FACTOR: u32 = 4;
-/// With the default limits, logs and backups accumulate for days, which would hide a leak. A round's checks need its
-/// lines, so they are kept for longer than a round takes.
+/// With the default limits, logs accumulate for days, which would hide a leak. A round's checks need its lines, so they
+/// are kept for longer than a round takes.
 const LOGS_CONFIG: &str = "logs: {maxAge: 10m}\n";
-const BACKUP_CONFIG: &str = "backup: {every: 5m, keep: 2}\n";
 
 /// An endurance run on a running cluster.
 pub struct Endurance<'a> {
@@ -71,7 +71,7 @@ impl Endurance<'_> {
         let spared = SPARED_HOSTS.to_vec();
         // The report is saved after each round, and must not pass before the last one.
         let error = Some("the run has not ended".to_owned());
-        let required = vec![DISK_STALL_INVARIANT];
+        let required = ENDURANCE_INVARIANTS.into_iter().chain([DISK_STALL_INVARIANT]).collect();
         let mut report = EnduranceReport { rerun_command, spared, required, error, ..EnduranceReport::default() };
         let result = self.run_rounds(&mut report).await;
         report.error = result.err().map(|error| format!("{error:#}"));
@@ -92,8 +92,9 @@ impl Endurance<'_> {
         let started = Instant::now();
         let lab = Arc::clone(self.lab);
         tokio::task::spawn_blocking(move || shorten_retention(&lab)).await?.context("shorten the retention")?;
-        report.samples.push(self.sample(started).await.context("before the first round")?);
+        report.samples.push(self.sample(started, None).await.context("before the first round")?);
 
+        let load = EnduranceLoad::new();
         let rounds_started = Instant::now();
         let available = self.deadline.saturating_duration_since(rounds_started);
         for (completed, schedule) in (0_u32..).zip(self.rounds) {
@@ -108,53 +109,62 @@ impl Endurance<'_> {
             (self.log)(&format!("\n== round {number}; {minutes_left} min left"));
 
             let scratch = self.lab.cluster.dir().join(format!("podlogs-{number}"));
-            let round = self.run_round(number, schedule, &scratch).await;
+            let round = self.run_round(number, schedule, &load, &scratch).await;
             report.rounds.push(round.with_context(|| format!("round {number}"))?);
             ensure!(!self.stop.load(Ordering::Relaxed), "interrupted in round {number}");
 
             let cluster = self.lab.cluster.clone();
-            let deleted = tokio::task::spawn_blocking(move || delete_workloads(&cluster, &scratch)).await?;
+            let kept = load.kept_volume()?;
+            let deleted = tokio::task::spawn_blocking(move || delete_workloads(&cluster, &kept, &scratch)).await?;
             deleted.with_context(|| format!("after round {number}"))?;
 
-            report.samples.push(self.sample(started).await.with_context(|| format!("after round {number}"))?);
+            let sample = self.sample(started, Some(load.kept_volume()?)).await;
+            report.samples.push(sample.with_context(|| format!("after round {number}"))?);
             self.save(report)?;
         }
 
         Ok(())
     }
 
-    async fn run_round(&self, number: usize, schedule: &Schedule, scratch: &Path) -> Result<RoundResult> {
+    async fn run_round(
+        &self,
+        number: usize,
+        schedule: &Schedule,
+        load: &EnduranceLoad,
+        scratch: &Path,
+    ) -> Result<RoundResult> {
         let name = round_dir(number);
         let out = self.out.join(&name);
         write_schedule(&out, schedule)?;
 
         let lab = Arc::clone(self.lab);
         let stop = Arc::clone(self.stop);
-        let churn = Arc::new(Churn) as Arc<dyn Workload>;
-        let load = Load { extra: vec![churn], think_time_factor: THINK_TIME_FACTOR, request_pause_factor: 1 };
-        let mut record = run_schedule(lab, schedule, scratch, load, stop, self.log).await?;
+        let mut record = run_schedule(lab, schedule, scratch, load.for_round(), stop, self.log).await?;
         // The round's namespaces are about to be deleted.
         record.dashboard = None;
 
-        let checks = write_report(&out, schedule, &record, self.rerun_command.to_owned(), self.log)?;
+        let extra = load.check_round(&record);
+        let checks = write_report(&out, schedule, &record, extra, self.rerun_command.to_owned(), self.log)?;
         let faults = record.faults.len();
         let requests = record.requests.len();
         Ok(RoundResult { report: format!("{name}/{REPORT}"), faults, requests, checks })
     }
 
-    async fn sample(&self, started: Instant) -> Result<UsageSample> {
+    async fn sample(&self, started: Instant, kept_volume: Option<String>) -> Result<UsageSample> {
         let lab = Arc::clone(self.lab);
-        let hosts = tokio::task::spawn_blocking(move || measure_hosts(&lab)).await??;
+        let hosts = tokio::task::spawn_blocking(move || measure_hosts(&lab, kept_volume.as_deref())).await??;
         Ok(UsageSample { at: started.elapsed(), hosts })
     }
 }
 
-/// Restarts each host with retention limits that it reaches early in the run.
+/// Restarts each host with retention limits that it reaches early in the run, and with backups of volumes.
 fn shorten_retention(lab: &Lab) -> Result<()> {
     let masters = lab.cluster.masters();
+    let backup_config = volume_backups::configure(&lab.cluster)?;
+
     for host in lab.hosts() {
         let file = lab.cluster.dir().join(host).join("config.yaml");
-        let backup = if masters.contains(&host) { BACKUP_CONFIG } else { "" };
+        let backup = if masters.contains(&host) { backup_config.as_str() } else { "" };
         std::fs::read_to_string(&file)
             .and_then(|config| std::fs::write(&file, config + LOGS_CONFIG + backup))
             .with_context(|| file.display().to_string())?;
@@ -164,7 +174,7 @@ fn shorten_retention(lab: &Lab) -> Result<()> {
     lab.host("restart", "--all")
 }
 
-fn measure_hosts(lab: &Lab) -> Result<BTreeMap<String, HostUsage>> {
+fn measure_hosts(lab: &Lab, kept_volume: Option<&str>) -> Result<BTreeMap<String, HostUsage>> {
     // A leader uses more memory than a follower, so samples are comparable only if the same master leads.
     lab.cluster.wait(&format!("transferring leadership to {SPARED_MASTER}"), TRANSFER_TIMEOUT, || {
         lab.raftsman(&format!("members transfer {SPARED_MASTER}"))?;
@@ -178,7 +188,7 @@ fn measure_hosts(lab: &Lab) -> Result<BTreeMap<String, HostUsage>> {
             let mut usage = HostUsage::default();
             // One request that times out on an overloaded machine must not end the run.
             lab.cluster.wait(&format!("measuring {host}"), MEASUREMENT_TIMEOUT, || {
-                usage = sampler::measure(lab, host)?;
+                usage = sampler::measure(lab, host, kept_volume)?;
                 Ok(true)
             })?;
 
@@ -193,17 +203,27 @@ fn measure_hosts(lab: &Lab) -> Result<BTreeMap<String, HostUsage>> {
 }
 
 /// Deletes a round's namespaces and CRDs, and waits until they are gone. The gateway goes too: its watches would count
-/// as descriptors of whichever master they last reached.
-fn delete_workloads(cluster: &Cluster, scratch: &Path) -> Result<()> {
-    let objects = [format!("crd -l {CHURN_CRD_SELECTOR}"), format!("namespace {}", NAMESPACES.join(" "))];
+/// as descriptors of whichever master they last reached. So does the pod on `kept_volume`, whose node varies.
+fn delete_workloads(cluster: &Cluster, kept_volume: &str, scratch: &Path) -> Result<()> {
+    let objects = [
+        format!("crd -l {CHURN_CRD_SELECTOR}"),
+        format!("namespace {}", NAMESPACES.join(" ")),
+        format!("namespace -l {}", tenant::LABEL),
+        format!("deployments,services {} -n {}", replicated_volume::NAME, replicated_volume::NAMESPACE),
+        format!("pvc {} -n {}", volume_backups::RESTORED_CLAIM, replicated_volume::NAMESPACE),
+    ];
     for selection in &objects {
         let delete = format!("delete {selection} --ignore-not-found --wait=false");
         // An election on an overloaded machine must not end the run.
         cluster.wait("deleting the workloads", DELETE_TIMEOUT, || cluster.k(&delete).map(|_| true))?;
     }
 
-    // Volumes are deleted with their claims.
-    for selection in objects.iter().map(String::as_str).chain(["persistentvolumes"]) {
+    // Pods are deleted with their owners, and volumes with their claims.
+    let dependents = [
+        format!("pods -n {}", replicated_volume::NAMESPACE),
+        format!("persistentvolumes --field-selector metadata.name!={kept_volume}"),
+    ];
+    for selection in objects.iter().chain(&dependents) {
         cluster.wait("deleting the workloads", DELETE_TIMEOUT, || {
             let left = cluster.k(&format!("get {selection} --ignore-not-found -o name"))?;
             ensure!(left.trim().is_empty(), "these remain: {}", left.trim().replace('\n', ", "));

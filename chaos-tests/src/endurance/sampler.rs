@@ -1,7 +1,9 @@
 //! Measures what a host uses, from `/proc`, its directory and its network namespace.
 
 use crate::lab::{Lab, run};
+use crate::workloads::{replicated_volume, volume_backups};
 use anyhow::{Context, Result};
+use raftsman_api::replicated::COPIES_DIR;
 use raftsman_chaos::usage::{HostUsage, Resource};
 use std::collections::{BTreeMap, HashSet};
 use std::fs;
@@ -17,24 +19,31 @@ const STDERR_FILE: &str = "log";
 const CACHED_BALANCER_CHAINS: usize = 64;
 
 /// Measures a host. No fault may be active: reading a disk keeps it from being unmounted.
-pub(super) fn measure(lab: &Lab, host: &str) -> Result<HostUsage> {
+pub(super) fn measure(lab: &Lab, host: &str, kept_volume: Option<&str>) -> Result<HostUsage> {
     let pid = lab.pid(host).context("its process is not running")?;
     let process = Path::new("/proc").join(pid.to_string());
     // The host's directory is a symlink to its disk.
     let dir = lab.cluster.dir().join(host).canonicalize().context("its directory")?;
     let mut amounts = process_usage(&process)?;
-    if let Some(master) = raftsman_local::host::child_master(pid) {
-        for (resource, amount) in process_usage(&Path::new("/proc").join(master.to_string()))? {
+    for other in raftsman_local::host::child_master(pid).into_iter().chain(lab.processes(host, "volume-process")) {
+        for (resource, amount) in process_usage(&Path::new("/proc").join(other.to_string()))? {
             *amounts.entry(resource).or_default() += amount;
         }
     }
 
     amounts.extend(disk_usage(&dir)?);
+    if let Some(volume) = kept_volume {
+        // The log of a copy grows for many rounds before it reaches its limit, so only an excess counts.
+        let copy = allocated_bytes(&dir.join("node").join(COPIES_DIR).join(volume), fs::metadata(&dir)?.dev());
+        let expected = copy.min(replicated_volume::MAX_COPY_BYTES);
+        amounts.entry(Resource::OtherFiles).and_modify(|bytes| *bytes = bytes.saturating_sub(expected));
+    }
+
     let ruleset = run("nsenter", &[&format!("--net={}/ns/net", process.display()), "nft", "list", "ruleset"])?;
     let interfaces = read(&process.join("net/dev"))?.lines().filter(|line| line.contains(':')).count();
     let counts = [
         (Resource::Processes, lab.pids(host).len()),
-        (Resource::Mounts, count_mounts(&read(&process.join("mountinfo"))?, &dir)),
+        (Resource::Mounts, count_mounts(&read(&process.join("mountinfo"))?, &dir) + count_loop_devices(&dir)?),
         (Resource::Interfaces, interfaces),
         (Resource::NftablesEntries, count_nftables_entries(&ruleset)),
     ];
@@ -42,6 +51,8 @@ pub(super) fn measure(lab: &Lab, host: &str) -> Result<HostUsage> {
     if lab.cluster.masters().contains(&host) {
         let metrics = lab.cluster.kubectl_at(host, &["get", "--raw", "/metrics"])?.ok()?;
         amounts.insert(Resource::MetricSeries, metrics.lines().filter(|line| !line.starts_with('#')).count() as u64);
+        // The masters share the directory, so each is charged with all of it.
+        amounts.insert(Resource::Backups, file_bytes(&volume_backups::directory(&lab.cluster))?);
     }
     let blocks = run("stat", &["-f", "-c", "%b %S", &dir.to_string_lossy()])?;
     let disk_bytes = blocks.split_whitespace().map(str::parse::<u64>).product::<Result<u64, _>>().context("stat")?;
@@ -98,6 +109,21 @@ fn allocated_bytes(root: &Path, device: u64) -> u64 {
     }
 
     bytes
+}
+
+/// Leaves out directories: a restic repository gains 256 of them over time, however few files it keeps.
+fn file_bytes(dir: &Path) -> Result<u64> {
+    let sizes = run("find", &[&dir.to_string_lossy(), "-type", "f", "-printf", "%s\\n"])?;
+
+    sizes.lines().map(str::parse::<u64>).sum::<Result<u64, _>>().context("find")
+}
+
+/// The loop devices on files below `dir`. They count as mounts.
+fn count_loop_devices(dir: &Path) -> Result<usize> {
+    let devices = fs::read_dir("/sys/block").context("/sys/block")?.flatten();
+    let files = devices.filter_map(|device| fs::read_to_string(device.path().join("loop/backing_file")).ok());
+
+    Ok(files.filter(|file| Path::new(file).starts_with(dir)).count())
 }
 
 /// The hosts share the machine's mount table, so only mounts below `dir` count.
@@ -178,6 +204,17 @@ mod tests {
 
         let files: Vec<_> = disk_usage(dir.path())?.into_iter().map(|(name, bytes)| (name, bytes >> 18)).collect();
         assert_eq!(files, [(Resource::OtherFiles, 1), (Resource::Store, 1)]);
+        Ok(())
+    }
+
+    #[test]
+    fn only_the_files_of_backups_count() -> Result<()> {
+        let dir = tempfile::tempdir()?;
+        fs::create_dir_all(dir.path().join("data/00"))?;
+        fs::write(dir.path().join("data/pack"), "12345")?;
+        fs::write(dir.path().join("config"), "12")?;
+
+        assert_eq!(file_bytes(dir.path())?, 7);
         Ok(())
     }
 

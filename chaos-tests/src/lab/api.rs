@@ -7,6 +7,7 @@ use futures::AsyncBufReadExt as _;
 use futures::io::Lines;
 use http::{Method, Request};
 use kube::client::Body;
+use kube::config::AuthInfo;
 use kube::{Client, Config};
 use raftsman_client::connect::{Cluster as Connection, NoResponse, single_server_client};
 use raftsman_client::kubeconfig::{Access, Target};
@@ -55,12 +56,25 @@ impl MasterClients {
     /// # Errors
     /// The kubeconfig cannot be read.
     pub async fn open_as(cluster: &Cluster, user: Option<&str>) -> Result<Self> {
+        Self::open_with(cluster, |admin| AuthInfo { impersonate: user.map(str::to_owned), ..admin }).await
+    }
+
+    /// Like [`Self::open`], but with no credentials other than a bearer token.
+    ///
+    /// # Errors
+    /// The kubeconfig cannot be read.
+    pub async fn open_with_token(cluster: &Cluster, token: String) -> Result<Self> {
+        Self::open_with(cluster, |_| AuthInfo { token: Some(token.into()), ..AuthInfo::default() }).await
+    }
+
+    /// `credentials` is given those of the administrator.
+    async fn open_with(cluster: &Cluster, credentials: impl FnOnce(AuthInfo) -> AuthInfo) -> Result<Self> {
         let kubeconfig = Some(cluster.dir().join("admin.kubeconfig"));
         let mut access = Access::find(&Target { kubeconfig, ..Target::default() }).await?;
         // Only the request timeout applies. A connect timeout would include the TLS handshake, which takes seconds on an
         // overloaded machine, and the up to 3 s for which a leadership transfer holds back new connections.
         access.config.connect_timeout = None;
-        access.config.auth_info.impersonate = user.map(str::to_owned);
+        access.config.auth_info = credentials(std::mem::take(&mut access.config.auth_info));
         let connection = Connection::from_access(&access)?;
 
         let mut names = Vec::new();
@@ -101,6 +115,19 @@ impl MasterClients {
             Some(client) => request_within(self.timeout, client, method, path, body).await,
             None => ApiResult::NotSent("no such master".to_owned()),
         }
+    }
+
+    /// Sends a request to each master in turn, until one accepts or refuses it. It may thus be executed several times.
+    pub async fn request_any(&self, method: Method, path: &str, body: Option<&Value>) -> ApiResult {
+        let mut result = ApiResult::NotSent("there is no master".to_owned());
+        for index in 0..self.names.len() {
+            result = self.request(index, method.clone(), path, body).await;
+            if matches!(result, ApiResult::Response(0..500, _)) {
+                break;
+            }
+        }
+
+        result
     }
 
     /// GETs a path from the master at `index`.

@@ -30,7 +30,7 @@ pub(crate) const ENTRY_POINTS: [Stream; 2] = [Stream::Balancer, Stream::Ingress]
 pub(super) struct ExternalTraffic;
 
 /// The address in the status of the Service or Ingress.
-async fn address(c: &Context, entry_point: Stream) -> Result<String> {
+pub(super) async fn address(c: &Context, entry_point: Stream) -> Result<String> {
     let path = match entry_point {
         Stream::Ingress => format!("/apis/networking.k8s.io/v1/namespaces/{NAMESPACE}/ingresses/web"),
         _ => format!("/api/v1/namespaces/{NAMESPACE}/services/balanced"),

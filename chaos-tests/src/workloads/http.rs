@@ -87,9 +87,14 @@ spec:
 
 /// Sends one request. Anything but a 200 response is an error.
 pub(crate) async fn fetch_page(address: &str) -> Result<()> {
+    fetch_page_of("web", address).await
+}
+
+/// Like [`fetch_page`], for another host name.
+pub(super) async fn fetch_page_of(host: &str, address: &str) -> Result<()> {
     let fetch = async {
         let mut stream = TcpStream::connect(address).await?;
-        stream.write_all(b"GET / HTTP/1.0\r\nHost: web\r\n\r\n").await?;
+        stream.write_all(format!("GET / HTTP/1.0\r\nHost: {host}\r\n\r\n").as_bytes()).await?;
 
         let mut response = String::new();
         stream.read_to_string(&mut response).await?;

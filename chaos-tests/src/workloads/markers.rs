@@ -11,6 +11,7 @@ use crate::steps::BUSYBOX;
 use anyhow::Result;
 use async_trait::async_trait;
 use http::Method;
+use raftsman_backup::volumes::BACKUP_ANNOTATION;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -23,9 +24,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(super) struct Markers;
 
+/// It opts out of an endurance run's backups, where each volume would cost seconds of CPU time and outlive its round.
 fn claim(name: &str) -> Value {
     json!({
-        "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name},
+        "apiVersion": "v1", "kind": "PersistentVolumeClaim",
+        "metadata": {"name": name, "annotations": {BACKUP_ANNOTATION: "false"}},
         "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}},
     })
 }

@@ -16,14 +16,17 @@ mod pod_logs;
 mod pods;
 mod policy;
 mod registers;
+pub(crate) mod replicated_volume;
 mod router;
 mod scheduling_probes;
 mod setup;
 mod stateful_set;
 pub(crate) mod status;
 mod streaming;
+pub(crate) mod tenants;
 mod unready;
 pub(crate) mod vip;
+pub(crate) mod volume_backups;
 mod watchers;
 
 pub use churn::{CHURN_CRD_SELECTOR, Churn};
@@ -47,9 +50,13 @@ use tokio::io::AsyncWriteExt;
 /// Longer than the CLI takes to try all masters.
 const CLI_TIMEOUT: Duration = Duration::from_secs(45);
 
+/// Longer than the backoff of a container that was killed a few times, or of a node that failed to create a volume.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(120);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
 /// The namespace of the workloads.
 pub const NAMESPACE: &str = "chaos";
-/// All namespaces that workloads create.
+/// The namespaces that workloads create anew in each run, except those of tenants.
 pub const NAMESPACES: [&str; 6] = [
     NAMESPACE,
     numbered_lines::NAMESPACE,
@@ -292,6 +299,30 @@ impl Context {
             }
 
             tokio::time::sleep(interval).await;
+        }
+    }
+
+    /// Repeats `attempt` until it succeeds. The time limit starts when all faults are healed, so that no fault can cause
+    /// an error, and none has to excuse one.
+    pub async fn retry<T, F: Future<Output = Result<T>>>(
+        &self,
+        description: &str,
+        attempt: impl Fn() -> F,
+    ) -> Result<T> {
+        let started = self.now();
+
+        loop {
+            let healed = self.record.lock().healed;
+            let is_last = healed.is_some_and(|healed| self.now() >= started.max(healed) + RETRY_TIMEOUT);
+            let error = match attempt().await {
+                Ok(value) => return Ok(value),
+                Err(error) => error,
+            };
+            if is_last {
+                return Err(error.context(format!("{description}: timed out after {RETRY_TIMEOUT:?} without faults")));
+            }
+
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 

@@ -42,10 +42,11 @@ impl StatefulSet {
             ),
             false => ("", "n=", ""),
         };
+        // An endurance run's backups would freeze the pods, and keep a copy of each round's volumes.
         let claims = match self.has_volume {
             true => {
                 "  volumeClaimTemplates:
-  - metadata: {name: data}
+  - metadata: {name: data, annotations: {raftsman.io/backup: 'false'}}
     spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 16Mi}}}
 "
             }
