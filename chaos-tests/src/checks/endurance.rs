@@ -31,6 +31,8 @@ pub(crate) struct EnduranceRecord {
     pub volume_health: Option<Result<()>>,
     /// By ID, and so in the order of their requests.
     pub backups: BTreeMap<String, BackupRun>,
+    /// From the request of the last backup before the round to the round's start.
+    pub previous_backup_age: Duration,
     /// The ID of the backup that was requested after the recovery from all faults.
     pub last_backup: Option<String>,
     pub restore: Option<Result<()>>,
@@ -77,8 +79,8 @@ fn is_disturbed(run: &RunRecord, from: Duration, until: Duration) -> bool {
 }
 
 fn check_backups(run: &RunRecord, record: &EnduranceRecord) -> Result<String, String> {
-    // The previous backup was requested before the round.
-    let mut due = BACKUP_INTERVAL;
+    // A short round ends within one interval, so its own last backup would hide a schedule that has stopped.
+    let mut due = BACKUP_INTERVAL.saturating_sub(record.previous_backup_age);
     let mut undisturbed = 0;
     let mut excused = 0;
 
@@ -187,6 +189,18 @@ mod tests {
 
         let last = EnduranceRecord { last_backup: Some("065".to_owned()), ..failed_at(65) };
         assert!(check_backups(&round(None), &last).is_err());
+    }
+
+    #[test]
+    fn the_schedule_continues_from_before_the_round() {
+        let is_on_time = |age| {
+            let previous_backup_age = Duration::from_secs(age);
+            let record = EnduranceRecord { previous_backup_age, ..with_backups([backup(90, None)]) };
+
+            check_backups(&round(None), &record).is_ok()
+        };
+
+        assert_eq!([90, 91, 500].map(is_on_time), [true, false, false]);
     }
 
     #[test]

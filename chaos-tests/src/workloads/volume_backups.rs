@@ -102,7 +102,12 @@ impl VolumeBackups {
 
         let mut record = self.record.lock();
         for run in &listing.runs {
-            let Some(requested) = since_start(run.requested) else { continue };
+            let Some(requested) = since_start(run.requested) else {
+                // The runs are listed oldest first.
+                record.previous_backup_age = start.saturating_sub(Duration::from_secs(run.requested.unsigned_abs()));
+                continue;
+            };
+
             // The time is rounded down.
             let finished = run.finished.and_then(|time| since_start(time + 1));
             let defect = find_defect(run, &listing.copies);
