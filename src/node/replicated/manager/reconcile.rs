@@ -1,5 +1,6 @@
 //! Compares the controller's orders with the node's copies, starts and ends jobs, and reports.
 
+use super::client::rotate_if_long;
 use super::jobs::{Job, RunningJob};
 use super::orders::Situation;
 use super::{Manager, Reporter, blocking};
@@ -28,6 +29,11 @@ impl Manager {
             match blocking(move || config.list_copies()).await {
                 Ok(copies) => self.reconcile_once(&copies, &mut jobs, reporter).await,
                 Err(error) => tracing::warn!(%error, "failed to list the copies of replicated volumes"),
+            }
+
+            let log = self.client.log();
+            if let Err(error) = blocking(move || rotate_if_long(&log)).await {
+                tracing::warn!(%error, "failed to rotate the log of the volume process");
             }
 
             let interval = if *self.is_needed.borrow() { RESYNC_INTERVAL } else { IDLE_RESYNC_INTERVAL };
