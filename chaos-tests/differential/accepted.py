@@ -112,8 +112,8 @@ class AcceptedDifferences:
         self.intended = ([] if strict else applicable["intended"]) + applicable.get(peer_version, [])
         self.known = [] if strict else applicable["known"]
 
-    def is_intended(self, kind: str, cause: str) -> bool:
-        return count_matches(self.intended, f"{kind} {cause}")
+    def is_intended(self, kind: str, cause: str, mismatch: Mismatch | None = None) -> bool:
+        return count_matches(self.intended, f"{kind} {cause}", mismatch)
 
     def is_known(self, kind: str, group: str) -> bool:
         return count_matches(self.known, f"{kind} {group}")

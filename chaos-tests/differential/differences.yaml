@@ -4,7 +4,7 @@
 # `ceiling` is the number of patterns in a section. Lower it with each fix, and raise it only for a difference that must stay.
 
 intended:
-  ceiling: 15
+  ceiling: 16
   entries:
     - reason: An error may name a field below the one that Kubernetes names, or by its name in the API
       patterns: ['precision$']
@@ -20,6 +20,9 @@ intended:
       patterns: ['list-for-string$']
     - reason: A stored list item without its key does not break field management
       patterns: ['^ServiceAccount accepts 500', 'no-managers$']
+    - reason: A stored list item without its key does not fail a strategic patch
+      patterns: ['accepts 500/200$']
+      condition: fails_on_missing_merge_key
     - reason: The quantity +1 is stored as 1, and a pod spec has no nulls
       patterns: ['plus-sign$', '-for-null spec.volumes']
     - reason: A StatefulSet's maxUnavailable is kept without a feature gate
@@ -63,7 +66,7 @@ known:
 # What has changed in Kubernetes between the peer's version and 1.36, which raftsman follows.
 older_peers:
   '1.34':
-    ceiling: 9
+    ceiling: 15
     entries:
       - reason: A duplicate is reported on its list item, and subrequests beside `exactly` are not validated
         patterns: ['^Resource\w+ fields .*(requests.name|firstAvailable.\w+|reservedFor.uid|deviceID|devices.name|sharedCounters.name)$']
@@ -77,5 +80,23 @@ older_peers:
         patterns: ['(rejects|fields) .* name-format']
       - reason: A status write of a custom resource owns no metadata
         patterns: ['^C[0-9a-f]{10} managers metadata.labels']
+      - reason: A status write of a custom resource has no conflict over metadata, and leaves the owners of its spec
+        patterns: ['^C[0-9a-f]{10} (accepts 409/200 metadata|managers spec)']
+        condition: is_status_write
+      - reason: An applied map that loses its last field stays empty, and does not become null
+        patterns: ['^C[0-9a-f]{10} accepts 422/200']
+        condition: has_empty_map_rejected_as_null
+      - reason: For the same reason, an emptied aggregation rule is still there, and lacks its selectors
+        patterns: ['^ClusterRole rejects 200/422 aggregationRule.clusterRoleSelectors$']
+        condition: applies_empty_map
+      - reason: A request with both `exactly` and `firstAvailable` has neither validated
+        patterns: ['^Resource\w+ fields .*requests.(exactly|firstAvailable)']
+        condition: has_both_request_types
+      - reason: An init container with restart rules needs a restart policy
+        patterns: ['fields spec.containers.restartPolicy$']
+        condition: requires_policy_for_restart_rules
+      - reason: A format is recognized by the schema's type, and the formats of names are known
+        patterns: ['^CustomResourceDefinition warnings-\w+ unrecognized$']
+        condition: warns_of_newer_format
       - reason: A create clears a ServiceCIDR's status
         patterns: ['^ServiceCIDR object status']

@@ -6,7 +6,7 @@ import re
 import sys
 from pathlib import Path
 
-from accepted import FILE, AcceptedDifferences
+from api_conditions import load_accepted
 from cases import check_tables
 from full_run import check_stale_patterns, parse_with_full_option
 from manifests import check_directory
@@ -89,7 +89,7 @@ def main() -> int:
     if arguments.cases:
         return 1 if check_tables(servers, resources, arguments.cases) else 0
 
-    accepted = AcceptedDifferences(FILE.read_text(), servers[0].version(), strict=arguments.strict)
+    accepted = load_accepted(servers[0].version(), strict=arguments.strict)
 
     runner = Runner(servers, arguments.shrink, accepted)
     try:

@@ -10,6 +10,7 @@ from typing import Any
 from urllib.parse import quote
 
 from accepted import AcceptedDifferences
+from api_conditions import mismatch_of
 from compare import Difference, compare, has_diverged, mark_respelled
 from grouping import group_of
 from policies import shows_active_policy
@@ -129,8 +130,12 @@ class Runner:
         self.findings: dict[str, Any] = {}
         self.active_policy: Any = None
 
-    def unintended(self, resource: Resource, differences: list[Difference]) -> list[Difference]:
-        return [difference for difference in differences if not self.accepted.is_intended(resource.kind, difference.cause)]
+    def unintended(self, resource: Resource, step: Step, differences: list[Difference]) -> list[Difference]:
+        def is_intended(difference: Difference) -> bool:
+            mismatch = mismatch_of(difference.cause, step.verb, step.body, difference.kubernetes, difference.raftsman)
+            return self.accepted.is_intended(resource.kind, difference.cause, mismatch)
+
+        return [difference for difference in differences if not is_intended(difference)]
 
     def parent_differences(self, resource: Resource, name: str, scale: Step, bodies: list[Any]) -> list[Difference]:
         """Reads the object that was scaled. Returns its unintended differences, except those of its managed fields."""
@@ -140,7 +145,7 @@ class Runner:
         differences = [mark_respelled(difference, bodies) for difference in compare(*responses)
                        if not difference.cause.startswith(("managers", "no-managers"))]
         return [Difference(f"{difference.cause} in parent", difference.kubernetes, difference.raftsman)
-                for difference in self.unintended(resource, differences)]
+                for difference in self.unintended(resource, read, differences)]
 
     def play(self, resource: Resource, steps: list[Step], name: str) -> tuple[list[int], list[Difference]]:
         """Returns the peer's codes. Stops at the first difference, after which the servers' states may differ."""
@@ -160,7 +165,7 @@ class Runner:
 
             bodies = [sent.body for sent in steps[:len(codes)]]
             differences = [mark_respelled(difference, bodies) for difference in compare(*responses)]
-            unintended = self.unintended(resource, differences)
+            unintended = self.unintended(resource, step, differences)
             if unintended or not created_on or responses[0].code != responses[1].code or has_diverged(differences):
                 break
 

@@ -8,13 +8,14 @@ from contextlib import redirect_stderr, redirect_stdout
 from typing import Any
 from unittest.mock import patch
 
+import api_conditions
 import controller_conditions
 import controllers
 import gateway
 import gateway_conditions
 import pod_conditions
 import pods
-from accepted import FILE, AcceptedDifferences, Mismatch
+from accepted import AcceptedDifferences, Mismatch
 from main import FULL_RUN_REQUESTS, conclude, parse_arguments
 from pod_views import VIEWS
 from runner import Runner
@@ -57,7 +58,7 @@ def unmatched(accepted: AcceptedDifferences) -> list[str]:
 
 class FileTest(unittest.TestCase):
     def test_the_repositorys_file_is_at_its_ceilings(self) -> None:
-        older, current = (AcceptedDifferences(FILE.read_text(), version) for version in ("1.34", "1.36"))
+        older, current = (api_conditions.load_accepted(version) for version in ("1.34", "1.36"))
         self.assertGreater(len(older.intended), len(current.intended))
 
     def test_another_pattern_in_an_entry_exceeds_the_ceiling(self) -> None:
