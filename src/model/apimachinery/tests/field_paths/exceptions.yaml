@@ -110,6 +110,9 @@
 
 # raftsman's own documents.
 
+- reason: a CSI volume's record on a node
+  files: [node/volumes/csi/record.rs]
+  paths: [targetPath]
 - reason: the responses of /raftsman/v1
   files: [control/apiserver/http/handler.rs, master/admin/, master/problems/, tools/]
   paths:
