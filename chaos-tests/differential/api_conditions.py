@@ -1,9 +1,13 @@
 """The conditions that entries of differences.yaml name, where the kind and the cause alone would accept too much."""
 
 import json
+import re
 from typing import Any
 
 from accepted import FILE, AcceptedDifferences, Mismatch
+
+NAME_FORMAT = re.compile(r"unrecognized format \W+k8s-(short|long)-name")
+NUMBER_FORMAT = re.compile(r"unrecognized format \W+(int32|int64|float|double)\W")
 
 
 def mismatch_of(cause: str, verb: str, body: Any, kubernetes: Any, raftsman: Any) -> Mismatch:
@@ -16,12 +20,24 @@ def is_status_write(mismatch: Mismatch) -> bool:
     return str(mismatch.actual["verb"]).startswith("status/")
 
 
-def applies_empty_map(mismatch: Mismatch) -> bool:
-    return mismatch.actual["verb"] in ("apply", "force") and ": {}" in json.dumps(mismatch.actual["body"])
+def keeps_owners_of_spec(mismatch: Mismatch) -> bool:
+    """Only raftsman has further owners, and the status writer is not among them."""
+    return is_status_write(mismatch) and not mismatch.theirs and all(owner[-1] != "status" for owner in mismatch.ours)
+
+
+def is_apply(mismatch: Mismatch) -> bool:
+    return mismatch.actual["verb"] in ("apply", "force")
+
+
+def applies_empty_aggregation_rule(mismatch: Mismatch) -> bool:
+    return is_apply(mismatch) and mismatch.actual["body"].get("aggregationRule") == {}
 
 
 def has_empty_map_rejected_as_null(mismatch: Mismatch) -> bool:
-    return applies_empty_map(mismatch) and 'must be of type object: "null"' in str(mismatch.theirs)
+    field = mismatch.key.removeprefix("accepts 422/200 ")
+    is_rejected = f'{field} in body must be of type object: "null"' in str(mismatch.theirs)
+
+    return is_rejected and is_apply(mismatch) and ": {}" in json.dumps(mismatch.actual["body"])
 
 
 def fails_on_missing_merge_key(mismatch: Mismatch) -> bool:
@@ -38,12 +54,14 @@ def requires_policy_for_restart_rules(mismatch: Mismatch) -> bool:
 
 
 def warns_of_newer_format(mismatch: Mismatch) -> bool:
-    disputed = set(mismatch.theirs) ^ set(mismatch.ours)
-    return all(any(name in warning for name in ("k8s-", "int32", "int64", "float", "double")) for warning in disputed)
+    only_theirs = set(mismatch.theirs) - set(mismatch.ours)
+    only_ours = set(mismatch.ours) - set(mismatch.theirs)
+
+    return all(NAME_FORMAT.search(text) for text in only_theirs) and all(NUMBER_FORMAT.search(text) for text in only_ours)
 
 
-CONDITIONS = [is_status_write, applies_empty_map, has_empty_map_rejected_as_null, fails_on_missing_merge_key,
-              has_both_request_types, requires_policy_for_restart_rules, warns_of_newer_format]
+CONDITIONS = [is_status_write, keeps_owners_of_spec, applies_empty_aggregation_rule, has_empty_map_rejected_as_null,
+              fails_on_missing_merge_key, has_both_request_types, requires_policy_for_restart_rules, warns_of_newer_format]
 
 
 def load_accepted(peer_version: str, *, strict: bool = False) -> AcceptedDifferences:

@@ -66,7 +66,7 @@ known:
 # What has changed in Kubernetes between the peer's version and 1.36, which raftsman follows.
 older_peers:
   '1.34':
-    ceiling: 15
+    ceiling: 16
     entries:
       - reason: A duplicate is reported on its list item, and subrequests beside `exactly` are not validated
         patterns: ['^Resource\w+ fields .*(requests.name|firstAvailable.\w+|reservedFor.uid|deviceID|devices.name|sharedCounters.name)$']
@@ -80,15 +80,18 @@ older_peers:
         patterns: ['(rejects|fields) .* name-format']
       - reason: A status write of a custom resource owns no metadata
         patterns: ['^C[0-9a-f]{10} managers metadata.labels']
-      - reason: A status write of a custom resource has no conflict over metadata, and leaves the owners of its spec
-        patterns: ['^C[0-9a-f]{10} (accepts 409/200 metadata|managers spec)']
+      - reason: A status write of a custom resource has no conflict over metadata
+        patterns: ['^C[0-9a-f]{10} accepts 409/200 metadata']
         condition: is_status_write
+      - reason: A status write in another version leaves the owners of the spec
+        patterns: ['^C[0-9a-f]{10} managers spec']
+        condition: keeps_owners_of_spec
       - reason: An applied map that loses its last field stays empty, and does not become null
         patterns: ['^C[0-9a-f]{10} accepts 422/200']
         condition: has_empty_map_rejected_as_null
       - reason: For the same reason, an emptied aggregation rule is still there, and lacks its selectors
         patterns: ['^ClusterRole rejects 200/422 aggregationRule.clusterRoleSelectors$']
-        condition: applies_empty_map
+        condition: applies_empty_aggregation_rule
       - reason: A request with both `exactly` and `firstAvailable` has neither validated
         patterns: ['^Resource\w+ fields .*requests.(exactly|firstAvailable)']
         condition: has_both_request_types
