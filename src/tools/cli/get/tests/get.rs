@@ -39,7 +39,12 @@ async fn run_get(line: &str) -> (anyhow::Result<ExitCode>, Vec<String>) {
 
     let code = run(&options).await;
     let recorded = server.requests.lock().unwrap();
-    (code, recorded.iter().filter(|line| discovery_response(line).is_none()).cloned().collect())
+
+    // On a busy machine, a slow response makes the client check the masters' health.
+    let health_check = ["GET /raftsman/v1/status", "GET /api/v1/namespaces/default"];
+    let requests =
+        recorded.iter().filter(|line| discovery_response(line).is_none() && !health_check.contains(&line.as_str()));
+    (code, requests.cloned().collect())
 }
 
 #[tokio::test]

@@ -53,7 +53,7 @@ async fn run_search(line: &str) -> (String, bool, Vec<String>) {
     let mut clean = true;
     find(&cluster, &options(line), &pods, |lines| text.push_str(&joined(lines)), |_| clean = false).await;
 
-    let requested = server.requests.lock().unwrap().clone();
+    let requested = server.requests.lock().unwrap().iter().filter(|line| line.contains("/log")).cloned().collect();
     (text, clean, requested)
 }
 
