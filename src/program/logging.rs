@@ -1,23 +1,36 @@
 //! Logging to standard error, filtered by `RAFTSMAN_LOG`.
 
 use raftsman_logs::collect::ProcessLog;
+use raftsman_util::log_file::{RotatingWriter, STDERR_FILE_VARIABLE};
 use raftsman_util::log_writer::EscapingWriter;
+use std::sync::Mutex;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::writer::{BoxMakeWriter, MakeWriterExt as _};
 
 const DEFAULT_FILTER: &str = "info,openraft=error,boringtun=off";
 
 pub fn init() {
-    install(BoxMakeWriter::new(|| EscapingWriter(std::io::stderr())));
+    install(stderr());
 }
 
 /// Also queues every line for the host's log store.
 pub fn init_for_host() -> ProcessLog {
     let (queue, process_log) = ProcessLog::channel();
     let stored = move || EscapingWriter(queue.clone());
-    let stderr = || EscapingWriter(std::io::stderr());
+
+    let stderr = match std::env::var_os(STDERR_FILE_VARIABLE) {
+        Some(path) => {
+            BoxMakeWriter::new(Mutex::new(EscapingWriter(RotatingWriter::new(std::io::stderr(), path.into()))))
+        }
+        None => stderr(),
+    };
+
     install(BoxMakeWriter::new(stored.and(stderr)));
     process_log
+}
+
+fn stderr() -> BoxMakeWriter {
+    BoxMakeWriter::new(|| EscapingWriter(std::io::stderr()))
 }
 
 fn install(writer: BoxMakeWriter) {

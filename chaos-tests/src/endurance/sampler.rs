@@ -13,8 +13,8 @@ use std::path::Path;
 /// The entries of a host's directory that have a size limit of their own.
 const BOUNDED_DIRS: [(&str, Resource); 3] =
     [("store", Resource::Store), ("log-store", Resource::Logs), ("backups", Resource::Backups)];
-/// The host's standard error. On a real machine it goes to the journal, which limits it.
-const STDERR_FILE: &str = "log";
+/// The host's standard error, which grows until it is rotated.
+const STDERR_FILES: [&str; 2] = ["log", "log.1"];
 /// A node keeps a load balancing chain for each endpoint count that it has seen, until it has more than this many.
 const CACHED_BALANCER_CHAINS: usize = 64;
 
@@ -82,7 +82,8 @@ fn process_usage(process: &Path) -> Result<BTreeMap<Resource, u64>> {
 fn disk_usage(dir: &Path) -> Result<BTreeMap<Resource, u64>> {
     let device = fs::metadata(dir).with_context(|| dir.display().to_string())?.dev();
     let mut amounts: BTreeMap<Resource, u64> = BTreeMap::new();
-    for entry in fs::read_dir(dir)?.flatten().filter(|entry| entry.file_name() != STDERR_FILE) {
+    for entry in fs::read_dir(dir)?.flatten().filter(|entry| STDERR_FILES.iter().all(|name| entry.file_name() != *name))
+    {
         let bounded = BOUNDED_DIRS.iter().find(|(name, _)| entry.file_name() == *name);
         let resource = bounded.map_or(Resource::OtherFiles, |(_, resource)| *resource);
         *amounts.entry(resource).or_default() += allocated_bytes(&entry.path(), device);

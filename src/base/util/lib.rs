@@ -11,6 +11,7 @@ pub mod fair_queue;
 pub mod go_json;
 pub mod http1;
 pub mod keyed_locks;
+pub mod log_file;
 pub mod log_writer;
 pub mod metrics;
 pub mod panic_guard;

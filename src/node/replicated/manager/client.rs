@@ -9,7 +9,7 @@ use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::os::unix::process::CommandExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 use tokio::net::UnixStream;
@@ -17,8 +17,6 @@ use tokio::net::UnixStream;
 /// An emulated machine takes several seconds to load the binary.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 const START_CHECK_INTERVAL: Duration = Duration::from_millis(10);
-/// A longer log is rotated. Failing I/O logs a line for each request.
-const MAX_LOG_BYTES: u64 = 8 << 20;
 
 #[derive(Debug, thiserror::Error)]
 pub enum CallError {
@@ -129,45 +127,5 @@ impl Client {
 
     pub fn log(&self) -> PathBuf {
         self.config.process_dir().join("log")
-    }
-}
-
-/// Moves the content of a long log to `log.1`. The process and its keepers hold the file open as their standard error, so
-/// it is truncated rather than renamed. Lines that arrive between the two steps are lost. Blocks.
-pub(super) fn rotate_if_long(log: &Path) -> io::Result<()> {
-    let is_long = fs::metadata(log).is_ok_and(|file| file.len() > MAX_LOG_BYTES);
-    if !is_long {
-        return Ok(());
-    }
-
-    // On a full disk the copy fails, and the log must shrink all the more.
-    let copied = fs::copy(log, log.with_extension("1"));
-    File::options().write(true).open(log)?.set_len(0)?;
-
-    copied.map(drop)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use std::io::Write as _;
-
-    #[test]
-    fn a_long_log_is_rotated_while_its_writer_keeps_it_open() {
-        let directory = tempfile::tempdir().unwrap();
-        let [log, previous] = ["log", "log.1"].map(|name| directory.path().join(name));
-        rotate_if_long(&log).unwrap();
-
-        let mut stderr = File::options().create(true).append(true).open(&log).unwrap();
-        stderr.set_len(MAX_LOG_BYTES).unwrap();
-        rotate_if_long(&log).unwrap();
-        assert!(!previous.exists());
-
-        stderr.write_all(b"old").unwrap();
-        rotate_if_long(&log).unwrap();
-        stderr.write_all(b"new").unwrap();
-
-        assert_eq!(fs::read(&log).unwrap(), b"new");
-        assert!(fs::read(&previous).unwrap().ends_with(b"old"));
     }
 }

@@ -1,12 +1,12 @@
 //! Compares the controller's orders with the node's copies, starts and ends jobs, and reports.
 
-use super::client::rotate_if_long;
 use super::jobs::{Job, RunningJob};
 use super::orders::Situation;
 use super::{Manager, Reporter, blocking};
 use crate::protocol::Inventory;
 use k8s_openapi::api::core::v1::PersistentVolume;
 use raftsman_api::replicated::{CopyReport, CopyState, Outcome, Record, storage_bytes};
+use raftsman_util::log_file::rotate_if_long;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -31,6 +31,7 @@ impl Manager {
                 Err(error) => tracing::warn!(%error, "failed to list the copies of replicated volumes"),
             }
 
+            // Failing I/O logs a line for each request.
             let log = self.client.log();
             if let Err(error) = blocking(move || rotate_if_long(&log)).await {
                 tracing::warn!(%error, "failed to rotate the log of the volume process");

@@ -23,10 +23,11 @@ const KUBECONFIG: &str = "admin.kubeconfig";
 const CA_FILES: [&str; 3] = ["ca.crt", "ca.key", "sa.key"];
 const IMAGE_ENTRIES: [&str; 11] =
     ["blobs", "partial", "layers", "seals", "refs", "images", "access", "leases", "locks", "tenants", "tmp"];
-const HOST_ENTRIES: [&str; 13] = [
+const HOST_ENTRIES: [&str; 14] = [
     "config.yaml",
     "pki",
     "log",
+    "log.1",
     "pid",
     "store",
     "store.discarded",

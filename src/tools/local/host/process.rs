@@ -10,6 +10,7 @@ use nix::fcntl::{Flock, FlockArg};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use raftsman_cli::machine::Cgroups;
+use raftsman_util::log_file::STDERR_FILE_VARIABLE;
 use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::MetadataExt;
@@ -127,6 +128,7 @@ impl HostProcess {
             .stdin(Stdio::null())
             .stdout(log.try_clone().with_context(context)?)
             .stderr(log)
+            .env(STDERR_FILE_VARIABLE, self.log_path())
             .current_dir("/")
             // A host must not depend on other binaries such as nft, iptables, ip or mount.
             .env("PATH", "/nonexistent")
