@@ -45,14 +45,17 @@ pub fn remove_previous_results(out: &Path) -> Result<()> {
     }
 }
 
-/// Copies each host's log.
+/// Copies each host's log, and its older lines as `HOST.rotated`.
 pub fn keep_logs(cluster: &Cluster, out: &Path) -> Result<()> {
     let logs = out.join(LOGS);
     std::fs::create_dir_all(&logs)?;
     for host in std::fs::read_dir(cluster.dir())?.flatten() {
-        let log = host.path().join("log");
-        if log.is_file() {
-            std::fs::copy(&log, logs.join(host.file_name()))?;
+        let copy = logs.join(host.file_name());
+        for (name, copy) in [("log.1", copy.with_extension("rotated")), ("log", copy)] {
+            let log = host.path().join(name);
+            if log.is_file() {
+                std::fs::copy(&log, copy)?;
+            }
         }
     }
     Ok(())

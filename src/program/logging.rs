@@ -3,6 +3,7 @@
 use raftsman_logs::collect::ProcessLog;
 use raftsman_util::log_file::{RotatingWriter, STDERR_FILE_VARIABLE};
 use raftsman_util::log_writer::EscapingWriter;
+use std::path::PathBuf;
 use std::sync::Mutex;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::writer::{BoxMakeWriter, MakeWriterExt as _};
@@ -13,17 +14,16 @@ pub fn init() {
     install(stderr());
 }
 
+/// For a process whose standard error is this file, which nothing else limits.
+pub fn init_for_file(path: PathBuf) {
+    install(rotated_stderr(path));
+}
+
 /// Also queues every line for the host's log store.
 pub fn init_for_host() -> ProcessLog {
     let (queue, process_log) = ProcessLog::channel();
     let stored = move || EscapingWriter(queue.clone());
-
-    let stderr = match std::env::var_os(STDERR_FILE_VARIABLE) {
-        Some(path) => {
-            BoxMakeWriter::new(Mutex::new(EscapingWriter(RotatingWriter::new(std::io::stderr(), path.into()))))
-        }
-        None => stderr(),
-    };
+    let stderr = std::env::var_os(STDERR_FILE_VARIABLE).map_or_else(stderr, |path| rotated_stderr(path.into()));
 
     install(BoxMakeWriter::new(stored.and(stderr)));
     process_log
@@ -31,6 +31,10 @@ pub fn init_for_host() -> ProcessLog {
 
 fn stderr() -> BoxMakeWriter {
     BoxMakeWriter::new(|| EscapingWriter(std::io::stderr()))
+}
+
+fn rotated_stderr(path: PathBuf) -> BoxMakeWriter {
+    BoxMakeWriter::new(Mutex::new(EscapingWriter(RotatingWriter::new(std::io::stderr(), path))))
 }
 
 fn install(writer: BoxMakeWriter) {

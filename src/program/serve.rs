@@ -245,7 +245,7 @@ fn cancel_on_signal(shutdown: CancellationToken, systemd: Notifier) -> anyhow::R
 pub fn run_resolver(args: &[String]) -> ExitCode {
     let [group, directory] = args else { return ExitCode::FAILURE };
     let init = || {
-        logging::init();
+        logging::init_for_file(Path::new(directory).join(raftsman_network::resolver::LOG));
         if let Err(error) = raftsman_runtime::enter_cgroup(group) {
             tracing::warn!(%error, "failed to move the resolver out of the agent's cgroup");
         }

@@ -38,8 +38,7 @@ pub fn lifecycle(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let output = c.raftsman(&format!("status --name {}", c.name))?;
     ensure!(output.code == 1, "m2 is down, and the exit code is {}: {}", output.code, output.stdout);
     ensure!(status_row(&output.stdout, "m2")?.contains("down"), "m2 is not reported as down: {}", output.stdout);
-    c.host("start", "m2")?;
-    wait_healthy(c)?;
+    check_log_rotation_at_start(c, "m2")?;
 
     let file = std::fs::read_to_string(c.dir().join("admin.kubeconfig"))?;
     ensure!(
@@ -71,6 +70,21 @@ pub fn lifecycle(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
             Ok(c.field(&rc, ".status.readyReplicas")? == c.field(&rc, ".spec.replicas")?)
         })?;
     }
+    Ok(())
+}
+
+/// Starts a host that is down, with a log past the limit.
+fn check_log_rotation_at_start(c: &Cluster, host: &str) -> Result<()> {
+    const LONG_LOG_BYTES: u64 = 9 << 20;
+
+    let [log, rotated] = ["log", "log.1"].map(|name| c.dir().join(host).join(name));
+    std::fs::File::options().write(true).open(&log)?.set_len(LONG_LOG_BYTES)?;
+
+    c.host("start", host)?;
+    wait_healthy(c)?;
+
+    ensure!(log.metadata()?.len() < LONG_LOG_BYTES, "the log of {host} was not rotated");
+    ensure!(rotated.metadata()?.len() >= LONG_LOG_BYTES, "{host} lost its older log");
     Ok(())
 }
 

@@ -1,6 +1,6 @@
 //! Limits the size of a file that processes have open as their standard error.
 
-use std::fs::{self, File};
+use std::fs::{self, File, TryLockError};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
@@ -17,14 +17,21 @@ const BYTES_BETWEEN_CHECKS: usize = 256 << 10;
 ///
 /// If the file could not be copied or truncated.
 pub fn rotate_if_long(log: &Path) -> io::Result<()> {
-    let is_long = fs::metadata(log).is_ok_and(|file| file.len() > MAX_BYTES);
-    if !is_long {
+    if !fs::metadata(log).is_ok_and(|file| file.len() > MAX_BYTES) {
         return Ok(());
+    }
+
+    // A host with both roles has two processes, and the second must not replace the copy with the emptied log.
+    let file = File::options().write(true).open(log)?;
+    match file.try_lock() {
+        Ok(()) if file.metadata()?.len() > MAX_BYTES => {}
+        Ok(()) | Err(TryLockError::WouldBlock) => return Ok(()),
+        Err(TryLockError::Error(error)) => return Err(error),
     }
 
     // On a full disk the copy fails, and the log must shrink all the more.
     let copied = fs::copy(log, log.with_extension("1"));
-    File::options().write(true).open(log)?.set_len(0)?;
+    file.set_len(0)?;
 
     copied.and(Ok(()))
 }
@@ -83,6 +90,11 @@ mod tests {
         assert!(!previous.exists());
 
         stderr.write_all(b"old").unwrap();
+        stderr.lock().unwrap();
+        rotate_if_long(&log).unwrap();
+        assert!(!previous.exists(), "another process is rotating it");
+
+        stderr.unlock().unwrap();
         rotate_if_long(&log).unwrap();
         stderr.write_all(b"new").unwrap();
 

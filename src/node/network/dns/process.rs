@@ -19,7 +19,7 @@ use tokio::net::{TcpListener, UdpSocket, UnixListener, UnixStream};
 pub const COMMAND: &str = "name-resolver";
 
 /// Name of the log file in the resolver's directory.
-const LOG: &str = "log";
+pub const LOG: &str = "log";
 
 /// Runs the resolver until it is told to exit, logging to `directory`. Call it early in `main`: stdin is the control
 /// socket, stdout the UDP DNS socket and stderr the TCP DNS listener. Passed this way, the sockets survive an exec and
@@ -46,7 +46,10 @@ impl Sockets {
         let own = |stream: &dyn AsFd| stream.as_fd().try_clone_to_owned();
         let sockets = Self { control: own(&io::stdin())?, udp: own(&io::stdout())?, tcp: own(&io::stderr())? };
         let dev_null = std::fs::OpenOptions::new().read(true).write(true).open("/dev/null")?;
-        let log = std::fs::File::create(directory.join(LOG))?;
+
+        // Appending, so that writes start over when a rotation truncates the file.
+        let log = std::fs::OpenOptions::new().create(true).append(true).open(directory.join(LOG))?;
+        log.set_len(0)?;
 
         nix::unistd::dup2_stdin(&dev_null)?;
         nix::unistd::dup2_stdout(&dev_null)?;

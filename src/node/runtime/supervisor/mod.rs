@@ -110,9 +110,16 @@ pub(crate) fn report(line: &str) {
     }
 }
 
-/// Writes to the supervisor's own log (stderr).
+/// Writes to the supervisor's own log (stderr). A long log starts over: a fence that keeps failing logs ten lines a second.
 fn log_error(line: &str) {
-    let _ = std::io::stderr().write_all(line.as_bytes());
+    const MAX_LOG_BYTES: i64 = 1 << 20;
+
+    let mut stderr = std::io::stderr();
+    if nix::sys::stat::fstat(&stderr).is_ok_and(|log| log.st_size > MAX_LOG_BYTES) {
+        let _ = nix::unistd::ftruncate(&stderr, 0);
+    }
+
+    let _ = stderr.write_all(line.as_bytes());
 }
 
 /// The file in a pod's directory that refers to its shared PID namespace.

@@ -363,6 +363,7 @@ mod tests {
         let own = [
             "m1/store/log/1",
             "m1/.new-1",
+            "m1/log.1",
             "m1.keys/disk.key.2",
             "m1.keys/backup.key.10",
             "m1.keys/ca.key",
