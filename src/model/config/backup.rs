@@ -43,8 +43,8 @@ pub struct BackupConfig {
     /// The leader also uploads backups to this object store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub s3: Option<S3Config>,
-    /// Also back up the data of `local-path` volumes, to `s3` or else to `dir`, which all masters must then share. Needs
-    /// `passphraseFile`, and `restic` on every host.
+    /// Also back up the data of `local-path` and replicated volumes, to `s3` or else to `dir`, which all masters must then
+    /// share. Needs `passphraseFile`, and `restic` on every host.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub volumes: bool,
     /// The longest time for which a backup of volumes freezes a pod. Defaults to `10s`.

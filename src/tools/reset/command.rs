@@ -36,7 +36,7 @@ pub struct ResetOptions {
     /// List what would be removed and kept, and change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Also delete the data of local PersistentVolumes
+    /// Also delete the data of local volumes, and this host's copies of replicated volumes
     #[arg(long)]
     delete_volumes: bool,
 }

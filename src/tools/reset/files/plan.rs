@@ -346,7 +346,7 @@ impl Planner<'_> {
 
     fn volumes(&mut self, volumes: PathBuf, delete_volumes: bool) {
         if !delete_volumes && (self.foreign_mounts.contains(&volumes) || !entries(&volumes).is_empty()) {
-            self.keep(&volumes, "data of local PersistentVolumes (see --delete-volumes)");
+            self.keep(&volumes, "data of PersistentVolumes (see --delete-volumes)");
         } else if self.can_enter(&volumes) {
             self.delete(entries(&volumes));
             self.plan.directories.push(volumes);
