@@ -110,7 +110,7 @@ check_debug_assertions() {
 # `=> drop(call())` and `=> _ = call()` only save braces, and suggest that something is released or ignored.
 check_match_arms() {
   local code=0
-  grep -rnE '=> (drop\(|_ = )' --include='*.rs' --exclude-dir=blocks --exclude-dir=target src chaos-tests >&2 || code=$?
+  grep -rnE '=> (drop\(|_ = )' --include='*.rs' --exclude-dir=target src chaos-tests >&2 || code=$?
   [ $code -ne 0 ] || echo "write these match arms as blocks" >&2
   [ $code -eq 1 ]
 }

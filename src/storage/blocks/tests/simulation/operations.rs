@@ -31,7 +31,9 @@ impl Run {
             Err(error @ (Error::Damaged(_) | Error::NotFound | Error::Refused(_))) => {
                 assert!(self.records.lock().copies.get(&at) != Some(&copy), "the copy on n{at} is lost: {error}");
             }
-            Ok(_) if self.world.percent(70) => drop(self.world.catch_up(at).await),
+            Ok(_) if self.world.percent(70) => {
+                let _ = self.world.catch_up(at).await;
+            }
             Ok(_) | Err(_) => {}
         }
     }
@@ -197,7 +199,9 @@ impl Run {
             let mut values = BTreeMap::new();
             for block in 0..snapshot.size() / BLOCK_SIZE {
                 match snapshot.read(block * BLOCK_SIZE, BLOCK).await {
-                    Ok(data) => drop(values.insert(block, writes_in(&data)[0])),
+                    Ok(data) => {
+                        values.insert(block, writes_in(&data)[0]);
+                    }
                     Err(Error::Block(IoError::Damaged { .. })) => run.checker.lock().check_damaged(block),
                     Err(error) => return Err(error),
                 }
