@@ -182,5 +182,5 @@ fn files(c: &Cluster, host: &str) -> Result<Vec<PathBuf>> {
     let dir = c.dir().join(host);
     let listing = Command::new("find").arg(&dir).args(["!", "-type", "d"]).output().context("find")?;
     let files = String::from_utf8_lossy(&listing.stdout).lines().map(PathBuf::from).collect::<Vec<_>>();
-    Ok(files.into_iter().filter(|file| ![dir.join("log"), dir.join("pid")].contains(file)).collect())
+    Ok(files.into_iter().filter(|file| !["log", "log.1", "pid"].map(|name| dir.join(name)).contains(file)).collect())
 }
