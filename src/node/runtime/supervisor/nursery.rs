@@ -5,7 +5,6 @@
 
 #![allow(unsafe_code, reason = "fork, and what its children may do")]
 
-use super::log_error;
 use nix::fcntl::OFlag;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::wait::waitpid;
@@ -30,7 +29,9 @@ pub(crate) fn run() -> i32 {
             Ok(true) => {}
             Ok(false) => return 0,
             Err(error) => {
-                log_error(&format!("nursery of pod supervisors: {error}\n"));
+                // Not `log_error`, which truncates a long log: this standard error is the agent's.
+                let line = format!("nursery of pod supervisors: {error}\n");
+                let _ = io::stderr().write_all(line.as_bytes());
                 return 1;
             }
         }
