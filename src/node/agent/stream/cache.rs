@@ -51,6 +51,7 @@ enum Command {
     /// Encrypts the Secrets in this directory that were stored before encryption began.
     EncryptSecrets(PathBuf, Arc<SecretCipher>),
     Remove(PathBuf),
+    RemoveIfEmpty(PathBuf),
     PutDurably(PathBuf, Bytes),
     Flush(oneshot::Sender<()>),
 }
@@ -94,12 +95,41 @@ fn write_entry(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
     }
 }
 
+/// Also removes the namespace's directory with its last object. Otherwise each deleted namespace would stay on every node.
+fn remove_entry(path: &Path) -> std::io::Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error),
+        _ => {}
+    }
+
+    path.parent().map_or(Ok(()), remove_if_empty)
+}
+
+fn remove_if_empty(dir: &Path) -> std::io::Result<()> {
+    use std::io::ErrorKind::{DirectoryNotEmpty, NotFound};
+
+    match fs::remove_dir(dir) {
+        Err(error) if matches!(error.kind(), DirectoryNotEmpty | NotFound) => Ok(()),
+        result => result,
+    }
+}
+
+/// Without the sync, a power loss could bring back a removed directory of the same name, with its outdated files.
+fn create_dir_durably(dir: &Path) -> std::io::Result<()> {
+    if dir.try_exists()? {
+        return Ok(());
+    }
+
+    create_private_dir(dir)?;
+    dir.parent().map_or(Ok(()), |parent| fs::File::open(parent)?.sync_all())
+}
+
 /// After a failure there is no file, because an outdated one would be trusted.
 fn write_durably(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
     let temporary = path.with_file_name(".tmp~");
 
     path.parent()
-        .map_or(Ok(()), create_private_dir)
+        .map_or(Ok(()), create_dir_durably)
         .and_then(|()| atomic_file::write_via(path, &temporary, bytes, PRIVATE_MODE, Durability::Durable))
         .inspect_err(|_| drop(fs::remove_file(path)))
 }
@@ -120,10 +150,8 @@ fn execute(command: Command) -> Result<(), (PathBuf, std::io::Error)> {
             encrypt_secrets(&dir, &cipher);
             Ok(())
         }
-        Command::Remove(path) => match fs::remove_file(&path) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err((path, error)),
-            _ => Ok(()),
-        },
+        Command::Remove(path) => remove_entry(&path).map_err(|error| (path, error)),
+        Command::RemoveIfEmpty(dir) => remove_if_empty(&dir).map_err(|error| (dir, error)),
         Command::PutDurably(path, bytes) => write_durably(&path, &bytes).map_err(|error| (path, error)),
         Command::Flush(done) => {
             let _ = done.send(());
@@ -238,6 +266,9 @@ impl Cache {
                         json,
                     });
                 }
+
+                // An agent may have ended between the removal of the last object and that of its directory.
+                self.send(Command::RemoveIfEmpty(namespace));
             }
         }
 

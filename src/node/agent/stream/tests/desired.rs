@@ -76,6 +76,39 @@ async fn state_survives_restart_and_secrets_are_private() {
 }
 
 #[tokio::test]
+async fn a_namespace_leaves_the_disk_with_its_last_object() {
+    let dir = tempfile::tempdir().unwrap();
+    let cache = Cache::open(dir.path().to_owned()).unwrap();
+    let namespace = dir.path().join("pods/ns");
+
+    cache.put("pods", &name("a"), "{}".into());
+    cache.put("pods", &name("b"), "{}".into());
+    cache.remove("pods", &name("a"));
+    cache.flush().await;
+    assert!(namespace.join("b").exists());
+
+    cache.remove("pods", &name("b"));
+    cache.flush().await;
+    assert!(!namespace.exists());
+
+    cache.put_durably("pods", &name("c"), "{}".into());
+    cache.flush().await;
+    assert!(namespace.join("c").exists());
+}
+
+#[tokio::test]
+async fn a_new_agent_removes_empty_namespaces() {
+    let dir = tempfile::tempdir().unwrap();
+    let namespace = dir.path().join("pods/deleted");
+    std::fs::create_dir_all(&namespace).unwrap();
+
+    let (desired, ..) = open(dir.path());
+    desired.flush().await;
+
+    assert!(!namespace.exists());
+}
+
+#[tokio::test]
 async fn only_a_complete_sync_removes_absent_objects() {
     let dir = tempfile::tempdir().unwrap();
     let (mut desired, objects, mut events) = open(dir.path());
