@@ -17,9 +17,6 @@ use std::io;
 use std::path::Path;
 use tokio_util::sync::CancellationToken;
 
-/// In the work directory: the token of each directory's last restore.
-const TOKENS: &str = "restored";
-
 pub(crate) struct Job {
     pub(crate) volume: JobVolume,
     has_sparse_files: bool,
@@ -65,7 +62,7 @@ pub(crate) async fn run(
     }
 
     let local = node.find(&job.volume).await?;
-    let token_file = node.volumes.backup_work_dir().join(TOKENS).join(local.directory.file_name().unwrap_or_default());
+    let token_file = node.volumes.restore_token_file(&local.directory);
     let last_token = tokio::fs::read_to_string(&token_file).await.ok();
     if let Some(outcome) = job.settled(local.state, last_token.as_deref()) {
         return Ok(outcome);

@@ -6,12 +6,14 @@ use raftsman_api::lineage::volume::{MountPlan, plan_mount};
 use raftsman_api::volumes::{directory_name, was_directory_created};
 use raftsman_node_objects::cache::ObjectCache;
 use std::collections::BTreeSet;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{fs, io};
 
 /// Beside the volumes, because a restored directory is renamed into place.
 pub(crate) const WORK_DIRECTORY: &str = ".backups";
+/// In the work directory.
+const RESTORE_TOKENS: &str = "restored";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DirectoryState {
@@ -49,6 +51,17 @@ impl VolumeHost {
     /// The directory for the files of backups and restores in progress.
     pub fn backup_work_dir(&self) -> PathBuf {
         self.local_path_dir.join(WORK_DIRECTORY)
+    }
+
+    /// The file with the token of a directory's last restore.
+    pub fn restore_token_file(&self, directory: &Path) -> PathBuf {
+        self.backup_work_dir().join(RESTORE_TOKENS).join(directory.file_name().unwrap_or_default())
+    }
+
+    /// Forgets the last restore of a directory that was deleted on an order. Blocks.
+    pub(crate) fn remove_restore_token(&self, directory: &Path) {
+        // A leftover token must not keep the order from completing.
+        let _ = fs::remove_file(self.restore_token_file(directory));
     }
 
     /// Where a local-path volume's directory is or belongs.

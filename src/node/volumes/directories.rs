@@ -180,6 +180,8 @@ impl VolumeHost {
                 .map_err(|error| VolumeError::io(&directory, error))?;
             remove_unless_mounted(&directory)?;
             self.remove_marker(&directory);
+            self.remove_restore_token(&directory);
+            self.directories.lost.lock().remove(name);
 
             disk.remove().map_err(|error| VolumeError::io(&disk.0, error))
         });

@@ -80,6 +80,19 @@ fn an_order_deletes_the_directory_but_nothing_mounted_in_it() {
 }
 
 #[test]
+fn nothing_is_remembered_of_a_deleted_directory() {
+    let fixture = Fixture::new(&[ordered_volume()]);
+    let token = fixture.host.restore_token_file(&fixture.directory());
+    fs::create_dir_all(token.parent().unwrap()).unwrap();
+    fs::write(&token, "token").unwrap();
+    fixture.host.directories.lost.lock().insert(token.file_name().unwrap().to_str().unwrap().to_owned());
+
+    assert_eq!(fixture.delete(), [Ok(Deletion::Deleted)]);
+    assert!(!token.exists());
+    assert!(fixture.host.directories.lost.lock().is_empty());
+}
+
+#[test]
 fn only_a_current_order_for_this_node_deletes() {
     for (path, value) in [
         ("metadata.annotations", json!({})),
