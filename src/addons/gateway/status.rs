@@ -1,6 +1,6 @@
 //! Status server: health checks and metrics.
 
-use crate::serve::SharedState;
+use crate::serve::{KEEPALIVE, SharedState};
 use bytes::Bytes;
 use http::{Request, Response, StatusCode};
 use http_body_util::Full;
@@ -11,6 +11,7 @@ use kube::Client;
 use raftsman_apimachinery::plural::guess_plural;
 use raftsman_util::task;
 use serde_json::{Value, json};
+use socket2::SockRef;
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -124,6 +125,9 @@ impl StatusServer {
                 tokio::time::sleep(Duration::from_millis(100)).await;
                 continue;
             };
+            // Otherwise the connection of a scraper that has lost power would stay for ever.
+            let _ = SockRef::from(&stream).set_tcp_keepalive(&KEEPALIVE);
+
             let status = Arc::clone(&self);
             let service = service_fn(move |request: Request<Incoming>| {
                 let status = Arc::clone(&status);

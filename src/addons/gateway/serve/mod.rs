@@ -42,6 +42,7 @@ mod upstream;
 mod worker;
 
 pub use access_log::{AccessLogFormat, AccessLogger};
+pub(crate) use listeners::KEEPALIVE;
 pub use metrics::Metrics;
 #[cfg(test)]
 pub use routing::RoutingState;

@@ -11,7 +11,7 @@ use raftsman_proto::v1::layers_client::LayersClient;
 use raftsman_proto::v1::{ContentRequest, MeetRequest};
 use raftsman_runtime::interface::{BlobStream, ImagePeers, RuntimeError};
 use rand::seq::SliceRandom as _;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -145,6 +145,10 @@ impl NodePeers {
                 image,
             )
         };
+
+        // No request would ever fail on the channel of a node that is gone.
+        let addresses: HashSet<SocketAddr> = peers.iter().map(|peer| peer.address).collect();
+        self.channels.lock().retain(|address, _| addresses.contains(address));
 
         let mut unresponsive = self.unresponsive.lock();
         unresponsive.retain(|_, since| since.elapsed() < UNRESPONSIVE_BACKOFF_PERIOD);

@@ -8,6 +8,7 @@ use raftsman_config::Role;
 use raftsman_pki::{Derived, HostCredentials, HostIdentity, Pems, RetirementGuard};
 use raftsman_util::task;
 use rustls::{ClientConfig, CommonState, ServerConfig};
+use socket2::{SockRef, TcpKeepalive};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
@@ -21,6 +22,10 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The transport judges a peer by the bytes that the socket takes, so the kernel must not buffer megabytes of them.
 const MAX_UNSENT_BYTES: u32 = 128 << 10;
+/// Closes the connection of a peer that has lost power, or has given it up during a partition. With the kernel's settings,
+/// each such fault would hold descriptors and buffers for over two hours.
+const KEEPALIVE: TcpKeepalive =
+    TcpKeepalive::new().with_time(Duration::from_secs(30)).with_interval(Duration::from_secs(10)).with_retries(6);
 
 /// Who may reach which volume.
 #[derive(Default)]
@@ -131,9 +136,8 @@ impl Peers {
 
 fn tune(stream: &TcpStream) -> io::Result<()> {
     raftsman_sys::cap_tcp_rto(stream.as_fd());
-    // Otherwise the connection of a peer that has lost power would stay for ever.
-    nix::sys::socket::setsockopt(stream, nix::sys::socket::sockopt::KeepAlive, &true)?;
-    socket2::SockRef::from(stream).set_tcp_notsent_lowat(MAX_UNSENT_BYTES)?;
+    SockRef::from(stream).set_tcp_keepalive(&KEEPALIVE)?;
+    SockRef::from(stream).set_tcp_notsent_lowat(MAX_UNSENT_BYTES)?;
 
     stream.set_nodelay(true)
 }
@@ -167,6 +171,18 @@ impl Connector for Dialer {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn an_idle_connection_is_probed_within_a_minute() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+
+        tune(&stream).unwrap();
+
+        let socket = SockRef::from(&stream);
+        assert!(socket.keepalive().unwrap());
+        assert!(socket.tcp_keepalive_time().unwrap() <= Duration::from_secs(60));
+    }
 
     #[test]
     fn a_node_reaches_only_its_own_volumes_with_a_valid_certificate() {
