@@ -70,7 +70,7 @@ struct Options {
     #[arg(long, value_name = "IP:PORT")]
     opensearch: Option<SocketAddr>,
     /// Multiply the API clients' pauses by this factor, so that the workloads do not saturate a small machine.
-    #[arg(long, value_name = "N", default_value_t = 1, conflicts_with = "endurance")]
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=100))]
     pause_factor: u32,
     /// Add this to the time limits on recovery from a fault, which are set for the optimized build
     #[arg(long, value_name = "SECONDS", default_value_t = 0, conflicts_with = "endurance")]
@@ -195,7 +195,8 @@ async fn run_endurance(options: &Options, minutes: u64, stop: Arc<AtomicBool>) -
     let deadline = Instant::now() + Duration::from_secs(minutes * 60);
     let seed = options.seed();
     let rounds = endurance_rounds(seed, minutes);
-    let rerun_command = format!("scripts/chaos.sh --endurance {minutes} --seed {seed}");
+    let pause_factor = options.pause_factor;
+    let rerun_command = format!("scripts/chaos.sh --endurance {minutes} --seed {seed} --pause-factor {pause_factor}");
     let out = options.out.as_path();
 
     remove_previous_results(out)?;
@@ -207,6 +208,7 @@ async fn run_endurance(options: &Options, minutes: u64, stop: Arc<AtomicBool>) -
         lab: &lab,
         rounds: &rounds,
         deadline,
+        pause_factor,
         out,
         rerun_command: &rerun_command,
         stop: &stop,

@@ -30,7 +30,7 @@ impl EnduranceLoad {
         Self { volume: Arc::new(ReplicatedVolume::new(Arc::clone(&record))), record }
     }
 
-    pub(super) fn for_round(&self) -> Load {
+    pub(super) fn for_round(&self, pause_factor: u32) -> Load {
         let extra = vec![
             Arc::new(Churn) as Arc<dyn Workload>,
             Arc::clone(&self.volume) as Arc<dyn Workload>,
@@ -38,7 +38,7 @@ impl EnduranceLoad {
             Arc::new(Tenants { record: Arc::clone(&self.record) }),
         ];
 
-        Load { extra, think_time_factor: THINK_TIME_FACTOR, request_pause_factor: 1 }
+        Load { extra, think_time_factor: THINK_TIME_FACTOR * pause_factor, request_pause_factor: pause_factor }
     }
 
     /// Checks what the workloads have recorded since the last call.

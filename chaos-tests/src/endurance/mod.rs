@@ -52,6 +52,8 @@ pub struct Endurance<'a> {
     pub rounds: &'a [Schedule],
     /// When the run should end.
     pub deadline: Instant,
+    /// Multiplies the workloads' pauses. No time limit changes with it.
+    pub pause_factor: u32,
     /// The output directory.
     pub out: &'a Path,
     /// The command that repeats the run.
@@ -139,7 +141,8 @@ impl Endurance<'_> {
 
         let lab = Arc::clone(self.lab);
         let stop = Arc::clone(self.stop);
-        let mut record = run_schedule(lab, schedule, scratch, load.for_round(), stop, self.log).await?;
+        let round_load = load.for_round(self.pause_factor);
+        let mut record = run_schedule(lab, schedule, scratch, round_load, stop, self.log).await?;
         // The round's namespaces are about to be deleted.
         record.dashboard = None;
 
