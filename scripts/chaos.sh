@@ -3,6 +3,7 @@
 #
 #   scripts/chaos.sh --minutes N [--scenario NAME] [--seed S]    run faults and workloads on a new cluster and write a report
 #   scripts/chaos.sh --endurance MINUTES [--seed S]              check one cluster for leaks under faults, for about MINUTES in total
+#     --pause-factor N                                           with either: lighten the load for a small machine, from 1 to 5
 #   scripts/chaos.sh --replay FILE                               replay a saved fault schedule
 #   scripts/chaos.sh --list                                      list the scenarios; --scenario all runs each of them once
 #   scripts/chaos.sh --summary DIR...                            print a table of the runs whose reports are under DIR

@@ -70,7 +70,8 @@ struct Options {
     #[arg(long, value_name = "IP:PORT")]
     opensearch: Option<SocketAddr>,
     /// Multiply the API clients' pauses by this factor, so that the workloads do not saturate a small machine.
-    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=100))]
+    /// At most 5, because the checks count a pause as part of an outage
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=5))]
     pause_factor: u32,
     /// Add this to the time limits on recovery from a fault, which are set for the optimized build
     #[arg(long, value_name = "SECONDS", default_value_t = 0, conflicts_with = "endurance")]
@@ -119,7 +120,15 @@ impl Options {
             (Some(file), _) => format!("scripts/chaos.sh --replay {}", file.display()),
             (None, None) => format!("scripts/chaos.sh --replay {}", self.out.join("schedule.yaml").display()),
         };
-        command + &self.opensearch.map(|address| format!(" --opensearch {address}")).unwrap_or_default()
+        command + &self.load_flags()
+    }
+
+    /// The flags that change the load, each after a space.
+    fn load_flags(&self) -> String {
+        let opensearch = self.opensearch.map(|address| format!(" --opensearch {address}"));
+        let pauses = (self.pause_factor != 1).then(|| format!(" --pause-factor {}", self.pause_factor));
+
+        opensearch.into_iter().chain(pauses).collect()
     }
 }
 
@@ -195,8 +204,7 @@ async fn run_endurance(options: &Options, minutes: u64, stop: Arc<AtomicBool>) -
     let deadline = Instant::now() + Duration::from_secs(minutes * 60);
     let seed = options.seed();
     let rounds = endurance_rounds(seed, minutes);
-    let pause_factor = options.pause_factor;
-    let rerun_command = format!("scripts/chaos.sh --endurance {minutes} --seed {seed} --pause-factor {pause_factor}");
+    let rerun_command = format!("scripts/chaos.sh --endurance {minutes} --seed {seed}{}", options.load_flags());
     let out = options.out.as_path();
 
     remove_previous_results(out)?;
@@ -208,7 +216,7 @@ async fn run_endurance(options: &Options, minutes: u64, stop: Arc<AtomicBool>) -
         lab: &lab,
         rounds: &rounds,
         deadline,
-        pause_factor,
+        pause_factor: options.pause_factor,
         out,
         rerun_command: &rerun_command,
         stop: &stop,
