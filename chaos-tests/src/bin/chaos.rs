@@ -49,7 +49,7 @@ struct Options {
     #[arg(long)]
     print: bool,
     /// Run the schedule in this file instead of generating one from a seed
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["minutes", "scenario", "seed"])]
     replay: Option<PathBuf>,
     /// Summarize the runs under these directories in one table and exit
     #[arg(long, value_name = "DIR", num_args = 1..)]
@@ -120,15 +120,16 @@ impl Options {
             (Some(file), _) => format!("scripts/chaos.sh --replay {}", file.display()),
             (None, None) => format!("scripts/chaos.sh --replay {}", self.out.join("schedule.yaml").display()),
         };
-        command + &self.load_flags()
+        command + &self.run_flags()
     }
 
-    /// The flags that change the load, each after a space.
-    fn load_flags(&self) -> String {
+    /// The flags that change the load or the checks, each after a space.
+    fn run_flags(&self) -> String {
         let opensearch = self.opensearch.map(|address| format!(" --opensearch {address}"));
         let pauses = (self.pause_factor != 1).then(|| format!(" --pause-factor {}", self.pause_factor));
+        let slack = (self.slack != 0).then(|| format!(" --slack {}", self.slack));
 
-        opensearch.into_iter().chain(pauses).collect()
+        [opensearch, pauses, slack].into_iter().flatten().collect()
     }
 }
 
@@ -204,7 +205,7 @@ async fn run_endurance(options: &Options, minutes: u64, stop: Arc<AtomicBool>) -
     let deadline = Instant::now() + Duration::from_secs(minutes * 60);
     let seed = options.seed();
     let rounds = endurance_rounds(seed, minutes);
-    let rerun_command = format!("scripts/chaos.sh --endurance {minutes} --seed {seed}{}", options.load_flags());
+    let rerun_command = format!("scripts/chaos.sh --endurance {minutes} --seed {seed}{}", options.run_flags());
     let out = options.out.as_path();
 
     remove_previous_results(out)?;
@@ -327,10 +328,9 @@ async fn main() -> Result<ExitCode> {
 
     let stop = interrupt::install()?;
 
-    let all = options.scenario == ALL && options.replay.is_none();
     let passed = match options.endurance {
         Some(minutes) => run_endurance(&options, minutes, stop).await,
-        None if all => run_all_scenarios(&options, stop).await,
+        None if options.scenario == ALL => run_all_scenarios(&options, stop).await,
         None => run_scenario(&options, stop).await,
     };
 
@@ -349,9 +349,29 @@ mod tests {
     use super::*;
     use raftsman_chaos_tests::results::REPORT;
 
+    fn parse(line: &str) -> Result<Options, clap::Error> {
+        Options::try_parse_from(["raftsman-chaos"].into_iter().chain(line.split(' ')))
+    }
+
+    #[test]
+    fn replay_rejects_options_that_it_would_ignore() {
+        assert!(parse("--replay schedule.yaml").is_ok());
+        for option in ["--seed 1", "--scenario power", "--minutes 5"] {
+            assert!(parse(&format!("--replay schedule.yaml {option}")).is_err(), "{option}");
+        }
+    }
+
+    #[test]
+    fn rerun_command_repeats_the_options_that_affect_the_result() -> Result<()> {
+        let line = "--scenario power --minutes 2 --seed 7 --pause-factor 3 --slack 4";
+        let options = parse(line)?;
+
+        assert_eq!(options.replay_command(&options.schedule()?), format!("scripts/chaos.sh {line}"));
+        Ok(())
+    }
+
     #[test]
     fn endurance_rejects_a_short_duration_and_options_that_it_would_ignore() {
-        let parse = |line: &str| Options::try_parse_from(["raftsman-chaos"].into_iter().chain(line.split(' ')));
         assert!(parse("--endurance 120 --seed 1").is_ok_and(|options| options.endurance == Some(120)));
         for line in ["--endurance 9", "--endurance 2h", "--endurance 60 --minutes 5", "--endurance 60 --scenario power"]
         {

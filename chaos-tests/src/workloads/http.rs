@@ -92,21 +92,29 @@ pub(crate) async fn fetch_page(address: &str) -> Result<()> {
 
 /// Like [`fetch_page`], for another host name.
 pub(super) async fn fetch_page_of(host: &str, address: &str) -> Result<()> {
+    let mut connected_from = None;
+    let mut response = Vec::new();
     let fetch = async {
         let mut stream = TcpStream::connect(address).await?;
+        connected_from = Some(stream.local_addr()?);
         stream.write_all(format!("GET / HTTP/1.0\r\nHost: {host}\r\n\r\n").as_bytes()).await?;
-
-        let mut response = String::new();
-        stream.read_to_string(&mut response).await?;
-        match response.lines().next() {
-            Some(first) if first.contains(" 200 ") => Ok(()),
-            first => bail!("unexpected response: {first:?}"),
-        }
+        stream.read_to_end(&mut response).await
     };
 
-    tokio::time::timeout(REQUEST_TIMEOUT, fetch)
-        .await
-        .with_context(|| format!("no response within {} s", REQUEST_TIMEOUT.as_secs()))?
+    let Ok(result) = tokio::time::timeout(REQUEST_TIMEOUT, fetch).await else {
+        // A lost handshake and a silent server have different causes, and the port finds the conntrack entry.
+        let progress = match connected_from {
+            Some(client) => format!("connected from {client}, bytes received: {}", response.len()),
+            None => "not connected".to_owned(),
+        };
+        bail!("no response within {} s ({progress})", REQUEST_TIMEOUT.as_secs());
+    };
+    result?;
+
+    match str::from_utf8(&response)?.lines().next() {
+        Some(first) if first.contains(" 200 ") => Ok(()),
+        first => bail!("unexpected response: {first:?}"),
+    }
 }
 
 fn request_error(error: &anyhow::Error) -> RequestError {
