@@ -33,7 +33,7 @@ const SEEN_REPLY: u32 = 1 << 1;
 const MAX_FILTERED_DUMPS: usize = 32;
 
 /// One tracked flow.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Flow {
     /// The transport protocol's number.
     pub protocol: u8,
@@ -43,6 +43,8 @@ pub struct Flow {
     pub destination: SocketAddr,
     /// Equal to `destination` unless the flow was translated.
     pub reply_source: SocketAddr,
+    /// Equal to `source` unless the flow was masqueraded.
+    pub reply_destination: SocketAddr,
     /// A reply packet has been seen.
     pub seen_reply: bool,
 }
@@ -65,9 +67,26 @@ pub enum FlowSelection {
     Unreplied,
 }
 
-/// Deletes the flows to `destinations` for which `is_stale` holds, and returns how many flows were examined. Older
-/// kernels ignore the filters (destinations before 5.8, reply status before 5.15) and return more. Flows that ended
+/// Lists the flows to `destinations` for which `is_wanted` holds. Older kernels ignore the filters (destinations before
+/// 5.8, reply status before 5.15) and offer it more.
+pub fn list_flows(
+    socket: &mut NftSocket,
+    family: Family,
+    destinations: &[Destination],
+    selection: FlowSelection,
+    is_wanted: impl Fn(&Flow) -> bool,
+) -> Result<Vec<Flow>, NftError> {
+    let mut flows = Vec::new();
+    dump_entries(socket, family, destinations, selection, |body| flows.extend(parse_flow(body).filter(&is_wanted)))?;
+
+    Ok(flows)
+}
+
+/// Deletes the flows that [`list_flows`] would return, and returns how many flows were examined. Flows that ended
 /// meanwhile are ignored.
+///
+/// The kernel has no conditional deletion: a flow can see its first reply after `is_stale` was called, and is deleted
+/// all the same.
 pub fn delete_flows(
     socket: &mut NftSocket,
     family: Family,
@@ -75,24 +94,34 @@ pub fn delete_flows(
     selection: FlowSelection,
     is_stale: impl Fn(&Flow) -> bool,
 ) -> Result<usize, NftError> {
+    let mut examined = 0;
+    let mut stale_keys = Vec::new();
+    dump_entries(socket, family, destinations, selection, |body| {
+        examined += 1;
+        if parse_flow(body).is_some_and(|flow| is_stale(&flow)) {
+            stale_keys.push(entry_key(body));
+        }
+    })?;
+
+    delete_entries(socket, family, &stale_keys)?;
+    Ok(examined)
+}
+
+fn dump_entries(
+    socket: &mut NftSocket,
+    family: Family,
+    destinations: &[Destination],
+    selection: FlowSelection,
+    mut on_entry: impl FnMut(&[u8]),
+) -> Result<(), NftError> {
     let filters: Vec<Attrs> = match destinations.len() {
         ..=MAX_FILTERED_DUMPS => destinations.iter().map(|to| dump_filter(Some(to), selection)).collect(),
         _ => vec![dump_filter(None, selection)],
     };
 
-    let mut examined = 0;
-    let mut stale_keys = Vec::new();
-    for filter in &filters {
-        socket.dump(family, GET, filter, "list tracked connections", |_, body| {
-            examined += 1;
-            if parse_flow(body).is_some_and(|flow| is_stale(&flow)) {
-                stale_keys.push(entry_key(body));
-            }
-        })?;
-    }
-
-    delete_entries(socket, family, &stale_keys)?;
-    Ok(examined)
+    filters
+        .iter()
+        .try_for_each(|filter| socket.dump(family, GET, filter, "list tracked connections", |_, body| on_entry(body)))
 }
 
 /// Deletes every entry, of any protocol, that has `ip` at one end before or after NAT. Reads the whole table.
@@ -168,6 +197,7 @@ pub(super) fn parse_flow(body: &[u8]) -> Option<Flow> {
         source: SocketAddr::new(address(original, 1, 3)?, port(original, SOURCE_PORT)?),
         destination: SocketAddr::new(address(original, 2, 4)?, port(original, DESTINATION_PORT)?),
         reply_source: SocketAddr::new(address(reply, 1, 3)?, port(reply, SOURCE_PORT)?),
+        reply_destination: SocketAddr::new(address(reply, 2, 4)?, port(reply, DESTINATION_PORT)?),
         seen_reply: u32::from_be_bytes(attribute(body, STATUS)?.try_into().ok()?) & SEEN_REPLY != 0,
     })
 }

@@ -12,7 +12,7 @@ mod socket;
 mod table;
 
 pub use attr::{Attrs, attribute, attributes};
-pub use conntrack::{Destination, Flow, FlowSelection, delete_flows, delete_flows_of};
+pub use conntrack::{Destination, Flow, FlowSelection, delete_flows, delete_flows_of, list_flows};
 pub use error::NftError;
 pub use events::{TcpEvent, TcpEvents, established_flows};
 pub use expr::{Checksum, Expr, Header, MetaKey, Verdict, reg};

@@ -149,7 +149,7 @@ fn slot_key(slot: Slot) -> Vec<u8> {
     key
 }
 
-fn endpoint_bytes(to: SocketAddr) -> Vec<u8> {
+pub fn endpoint_bytes(to: SocketAddr) -> Vec<u8> {
     let mut bytes = octets(to.ip());
     bytes.extend(to.port().to_be_bytes());
     bytes.extend([0, 0]);

@@ -62,6 +62,7 @@ mod tests {
             source: "10.244.0.9:40000".parse().unwrap(),
             destination: "10.89.0.21:1".parse().unwrap(),
             reply_source: endpoint.parse().unwrap(),
+            reply_destination: "10.244.0.9:40000".parse().unwrap(),
             seen_reply: false,
         };
         let with_endpoint = |endpoint: &str| {

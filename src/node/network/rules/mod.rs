@@ -13,6 +13,7 @@ mod layout;
 mod model;
 pub mod parts;
 mod render;
+mod reply_fence;
 mod service_cidrs;
 mod service_map;
 mod source_ranges;

@@ -128,7 +128,8 @@ mod tests {
     fn flow(protocol: u8, destination: &str, reply_source: &str) -> Flow {
         let destination = destination.parse().unwrap();
         let reply_source = reply_source.parse().unwrap();
-        Flow { protocol, source: "10.244.0.9:40000".parse().unwrap(), destination, reply_source, seen_reply: false }
+        let source = "10.244.0.9:40000".parse().unwrap();
+        Flow { protocol, source, destination, reply_source, reply_destination: source, seen_reply: false }
     }
 
     #[test]

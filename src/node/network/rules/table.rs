@@ -4,7 +4,7 @@ use crate::interface::{
     HostPort, IpFamily, KernelError, MissingFeature, NetworkError, Protocol, ServiceEntry, ServiceKey, ServiceUpdate,
 };
 use crate::nft::{
-    Attrs, Data, Element, Expiry, Expr, FlowSelection, NftError, NftSocket, Op, Verdict, attribute, attributes,
+    Attrs, Data, Element, Expiry, Expr, Flow, FlowSelection, NftError, NftSocket, Op, Verdict, attribute, attributes,
     delete_flows,
 };
 use crate::rules::balance::balancer_ops;
@@ -14,7 +14,7 @@ use crate::rules::model::Balancer;
 use crate::rules::parts::{destination_is, to_port};
 use crate::rules::service_map::ServiceMap;
 use crate::rules::stale::StaleFlows;
-use crate::rules::{diff, encode, host_ports, layout, service_cidrs, vxlan_guard};
+use crate::rules::{diff, encode, host_ports, layout, reply_fence, service_cidrs, vxlan_guard};
 use ipnet::IpNet;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -310,16 +310,17 @@ impl ServiceTable {
             return false;
         };
 
-        if !stale.is_empty()
-            && let Err(error) = delete_flows(
-                &mut self.socket,
-                self.family.into(),
-                &stale.destinations(),
-                FlowSelection::Unreplied,
-                |flow| stale.is_stale(flow),
-            )
-        {
+        let is_stale = |flow: &Flow| stale.is_stale(flow);
+        if let Err(error) = reply_fence::delete_unreplied_flows(
+            &mut self.socket,
+            self.family,
+            &self.name,
+            &stale.destinations(),
+            is_stale,
+        ) {
             tracing::warn!(%error, "failed to delete half-open flows to removed endpoints; their clients will time out");
+            // The fence may still be in the table.
+            self.in_sync = false;
         }
 
         true

@@ -1,10 +1,11 @@
 //! Service updates under load and at scale.
 
-use crate::lab::{Lab, endpoint, service, service_update};
+use crate::lab::{Lab, endpoint, run_tool, service, service_update};
 use crate::lifecycle::nft;
 use crate::traffic::{connect, probe, read_greeting, tcp_server};
-use raftsman_network::interface::{Affinity, Network, Protocol, ServiceUpdate};
-use std::net::{Ipv4Addr, SocketAddr};
+use raftsman_network::interface::{Affinity, Network, Protocol, ServicePort, ServiceUpdate};
+use std::io::Write;
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -93,6 +94,58 @@ async fn pending_connection_moves_off_removed_endpoint() {
 
     host.network.set_services(service_update(service("web", "10.96.1.1", &[&healthy]))).await.unwrap();
     assert_eq!(connecting.await.unwrap().server, "well");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn connections_that_a_removed_endpoint_accepts_late_keep_working() {
+    const CONNECTIONS: u32 = 300;
+
+    let lab = Lab::new(1).await;
+    let slow = lab.pod(0, "slow").await;
+    let healthy = lab.pod(0, "well").await;
+    tcp_server(&slow.netns, "slow", 8080);
+    tcp_server(&healthy.netns, "well", 8080);
+
+    // Conntrack is dumped once for each port, which leaves more time for a handshake between dump and deletion.
+    let web = |pod| {
+        let mut web = service("web", "10.96.1.1", &[pod]);
+        let first = web.ports.remove(0);
+        let port =
+            |n: u16| ServicePort { name: format!("p{n}"), port: 80 + n, node_port: Some(30080 + n), ..first.clone() };
+        web.ports = (0..16).map(port).collect();
+        web
+    };
+    let host = &lab.hosts[0];
+    host.serve(&[web(&slow)]).await;
+
+    // The pod drops each connection's first SYN, as with a full listen queue.
+    let in_slow_pod = |command: &'static str| {
+        slow.netns.run(move || assert!(run_tool("nft", &[command]).status.success(), "{command}"));
+    };
+    in_slow_pod("add table busy; add chain busy input { type filter hook input priority 0; policy drop; }");
+
+    // The retransmissions follow a second later, and so are spread over the time of the cleanup.
+    let to = SocketAddr::from((host.ip, 30080));
+    let mut pace = tokio::time::interval(Duration::from_millis(800) / CONNECTIONS);
+    let mut connecting = Vec::new();
+    for _ in 0..CONNECTIONS {
+        pace.tick().await;
+        connecting.push(lab.outside.spawn(move || TcpStream::connect_timeout(&to, Duration::from_secs(30)).unwrap()));
+    }
+
+    in_slow_pod("delete table busy");
+    host.network.set_services(service_update(web(&healthy))).await.unwrap();
+
+    let streams = futures::future::try_join_all(connecting).await.unwrap();
+    let echo = |mut stream: TcpStream| {
+        stream.set_read_timeout(Some(Duration::from_secs(30)))?;
+        stream.write_all(b"still here\n")?;
+        read_greeting(&mut stream)?;
+        read_greeting(&mut stream)
+    };
+    let errors: Vec<_> = streams.into_iter().filter_map(|stream| echo(stream).err()).collect();
+
+    assert!(errors.is_empty(), "{} connections broke, such as with: {}", errors.len(), errors[0]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -57,7 +57,7 @@ pub(super) fn watch(addresses: Vec<IpAddr>) -> Result<BoxStream<'static, Vec<Con
     Ok(stream::iter([first]).chain(changes).boxed())
 }
 
-/// Deletes the flows to `addresses` whose backend is in `backend_cidrs`, and returns their connections. Blocks.
+/// Deletes the established flows to `addresses` whose backend is in `backend_cidrs`, and returns their connections. Blocks.
 pub(super) fn flush(addresses: &[IpAddr], backend_cidrs: &[IpNet]) -> Result<Vec<TcpConnection>, NftError> {
     let mut socket = NftSocket::open()?;
     let is_lost = |flow: &Flow| {
@@ -65,6 +65,10 @@ pub(super) fn flush(addresses: &[IpAddr], backend_cidrs: &[IpNet]) -> Result<Vec
             && backend_cidrs.iter().any(|range| range.contains(&flow.reply_source.ip()))
     };
     let flows = established_flows(&mut socket, is_lost)?;
+
+    // A connection that is established from here on stays. Its client would not be reset, and so would hang.
+    let connections: HashSet<TcpConnection> = flows.iter().map(connection).collect();
+    let is_listed = |flow: &Flow| is_lost(flow) && connections.contains(&connection(flow));
 
     for family in IpFamily::BOTH {
         let mut destinations = Vec::new();
@@ -77,7 +81,7 @@ pub(super) fn flush(addresses: &[IpAddr], backend_cidrs: &[IpNet]) -> Result<Vec
             }
         }
 
-        delete_flows(&mut socket, family.into(), &destinations, FlowSelection::All, is_lost)?;
+        delete_flows(&mut socket, family.into(), &destinations, FlowSelection::All, is_listed)?;
     }
 
     Ok(flows.iter().map(connection).collect())
