@@ -92,29 +92,23 @@ pub(crate) async fn fetch_page(address: &str) -> Result<()> {
 
 /// Like [`fetch_page`], for another host name.
 pub(super) async fn fetch_page_of(host: &str, address: &str) -> Result<()> {
-    let mut connected_from = None;
-    let mut response = Vec::new();
+    // A lost handshake and a silent server have different causes.
+    let mut stage = "connecting";
     let fetch = async {
         let mut stream = TcpStream::connect(address).await?;
-        connected_from = Some(stream.local_addr()?);
+        stage = "connected";
         stream.write_all(format!("GET / HTTP/1.0\r\nHost: {host}\r\n\r\n").as_bytes()).await?;
-        stream.read_to_end(&mut response).await
+
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await?;
+        match response.lines().next() {
+            Some(first) if first.contains(" 200 ") => Ok(()),
+            first => bail!("unexpected response: {first:?}"),
+        }
     };
 
-    let Ok(result) = tokio::time::timeout(REQUEST_TIMEOUT, fetch).await else {
-        // A lost handshake and a silent server have different causes, and the port finds the conntrack entry.
-        let progress = match connected_from {
-            Some(client) => format!("connected from {client}, bytes received: {}", response.len()),
-            None => "not connected".to_owned(),
-        };
-        bail!("no response within {} s ({progress})", REQUEST_TIMEOUT.as_secs());
-    };
-    result?;
-
-    match str::from_utf8(&response)?.lines().next() {
-        Some(first) if first.contains(" 200 ") => Ok(()),
-        first => bail!("unexpected response: {first:?}"),
-    }
+    let result = tokio::time::timeout(REQUEST_TIMEOUT, fetch).await;
+    result.with_context(|| format!("no response within {} s ({stage})", REQUEST_TIMEOUT.as_secs()))?
 }
 
 fn request_error(error: &anyhow::Error) -> RequestError {
