@@ -3,6 +3,8 @@
 //! A handshake can complete between the dump that finds an entry and its deletion. Without the entry, the server's
 //! packets are no longer translated, and a client that waits for a response hangs. So a temporary fence first drops the
 //! replies to these handshakes. If a flow is still unreplied behind the fence, its client sees no reply until it is deleted.
+//! A reply that is dropped before the second dump still marks its flow as replied, so that handshake completes with the
+//! server's retransmission.
 
 use crate::interface::IpFamily;
 use crate::nft::{
